@@ -4,6 +4,7 @@
 //! separate process. Raw frames from templates keep the generator cheap, so that the server is the bottleneck.
 //! `routes` measures name servers.
 
+mod capacity;
 mod compare;
 mod disk;
 mod end_to_end;
@@ -41,6 +42,8 @@ use structopt::StructOpt;
 #[derive(StructOpt)]
 #[structopt(name = "rmq-bench", about = "Load generator, and a comparison with the Java broker")]
 enum Command {
+    /// Find the highest rate that a broker or a replica group sustains with low latency, and its CPU time
+    Capacity(capacity::Options),
     /// Run FerroMQ and the Java broker in turn and print the results side by side
     Compare(compare::Options),
     /// Send more than the disk takes, and measure how long producers wait
@@ -61,7 +64,7 @@ enum Command {
     Scale(scale::Options),
     /// Measure CPU time, latency and disk writes with the official clients at a fixed rate. Needs root
     Steady(steady::Options),
-    /// Run one node of the floor server of `steady`
+    /// Run one node of the floor server of `steady` and `capacity`
     #[structopt(setting = structopt::clap::AppSettings::Hidden)]
     Floor(steady::floor::Options),
     /// Measure the delay of timed messages while millions of others wait, and the start time of such a broker
@@ -86,6 +89,7 @@ fn main() -> ExitCode {
         Command::from_iter(arguments)
     };
     let result = match command {
+        Command::Capacity(options) => capacity::run(&options),
         Command::Compare(options) => compare::run(&options),
         Command::Disk(options) => disk::run(&options),
         Command::Load(options) => load::run(&options),

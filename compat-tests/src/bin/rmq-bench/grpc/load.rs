@@ -88,7 +88,7 @@ pub(crate) async fn run(options: &Options, kind: &Kind, counters: &Rc<Counters>)
                         (producer.clone(), Bytes::from(vec![b'x'; *size]), counters.clone());
                     spawn_local(async move {
                         while Instant::now() < end {
-                            count(producer.send(body.clone()).await?, &counters);
+                            count(producer.send(body.clone(), None).await?, &counters);
                         }
                         Ok(())
                     })
@@ -158,7 +158,7 @@ async fn end_to_end(
         tasks.push(spawn_local(async move {
             let mut body = zero.elapsed().as_micros().to_be_bytes().to_vec();
             body.resize(128, b'x');
-            if producer.send(body.into()).await? != Code::Ok {
+            if producer.send(body.into(), None).await? != Code::Ok {
                 counters.failed();
             }
             Ok(())
@@ -176,23 +176,12 @@ async fn consume(
 ) -> io::Result<()> {
     let mut acks = Vec::new();
     while Instant::now() < end {
-        let responses = consumer.poll().await?.collect::<proto::ReceiveMessageResponse>();
-        let Ok(responses) = tokio::time::timeout(IDLE_TIMEOUT, responses).await else { break };
+        let Ok(messages) = tokio::time::timeout(IDLE_TIMEOUT, consumer.receive()).await else { break };
         let earlier = std::mem::take(&mut acks);
-        for content in responses.map_err(io::Error::other)?.into_iter().filter_map(|response| response.content) {
-            match content {
-                Content::Message(message) => {
-                    arrived(&message);
-                    let (consumer, counters) = (consumer.clone(), counters.clone());
-                    acks.push(spawn_local(
-                        async move { consumer.ack(message).await.map(|code| count(code, &counters)) },
-                    ));
-                }
-                Content::Status(status) if ![Code::Ok, Code::MessageNotFound].contains(&status.code()) => {
-                    return Err(io::Error::other(format!("a receive failed: {status:?}")));
-                }
-                Content::Status(_) | Content::DeliveryTimestamp(_) => {}
-            }
+        for message in messages? {
+            arrived(&message);
+            let (consumer, counters) = (consumer.clone(), counters.clone());
+            acks.push(spawn_local(async move { consumer.ack(message).await.map(|code| count(code, &counters)) }));
         }
         all(earlier).await?;
     }
@@ -218,15 +207,27 @@ impl Session {
     /// Starts a push consumer of `group`, or else a producer.
     async fn open(options: &Options, number: usize, group: Option<&str>) -> io::Result<Session> {
         let address: SocketAddr = options.broker.parse().map_err(io::Error::other)?;
+        let client = Client::connect(address).await.map_err(io::Error::other)?;
+        let client = client.with_metadata("x-mq-date-time", "20250101T000000Z");
+        Session::start(client, address, &options.topic, number, group).await
+    }
+
+    /// As [`Session::open`], on a connection to `address`.
+    pub(super) async fn start(
+        client: Client,
+        address: SocketAddr,
+        topic: &str,
+        number: usize,
+        group: Option<&str>,
+    ) -> io::Result<Session> {
         let prefix = u64::from(std::process::id()) << 32 | number as u64;
-        let client = (Client::connect(address).await.map_err(io::Error::other)?)
+        let client = client
             .with_id(&format!("bench-host@{prefix}"))
             .with_timeout(REQUEST_TIMEOUT)
             .with_metadata("user-agent", "grpc-java-netty/1.50.0")
             .with_metadata("grpc-accept-encoding", "gzip")
-            .with_metadata("x-mq-namespace", "")
-            .with_metadata("x-mq-date-time", "20250101T000000Z");
-        let (topic, group) = (resource(&options.topic), group.and_then(resource));
+            .with_metadata("x-mq-namespace", "");
+        let (topic, group) = (resource(topic), group.and_then(resource));
         let addresses = vec![proto::Address { host: address.ip().to_string(), port: address.port().into() }];
         let endpoints = Some(proto::Endpoints { scheme: proto::AddressScheme::IPv4.into(), addresses });
         let request = proto::QueryRouteRequest { topic: topic.clone(), endpoints: endpoints.clone() };
@@ -263,10 +264,11 @@ impl Session {
         (self.client.with_metadata("x-mq-request-id", &id), id)
     }
 
-    async fn send(&self, body: Bytes) -> io::Result<Code> {
+    pub(super) async fn send(&self, body: Bytes, key: Option<String>) -> io::Result<Code> {
         let (client, message_id) = self.next();
         let properties = proto::SystemProperties {
             tag: Some("TagA".to_owned()),
+            keys: Vec::from_iter(key),
             message_id,
             body_encoding: proto::Encoding::Identity.into(),
             message_type: proto::MessageType::Normal.into(),
@@ -301,7 +303,29 @@ impl Session {
             .map_err(io::Error::other)
     }
 
-    async fn ack(&self, message: proto::Message) -> io::Result<Code> {
+    pub(super) async fn receive(&self) -> io::Result<Vec<proto::Message>> {
+        let responses =
+            self.poll().await?.collect::<proto::ReceiveMessageResponse>().await.map_err(io::Error::other)?;
+        let message = |response: proto::ReceiveMessageResponse| match response.content? {
+            Content::Message(message) => Some(Ok(message)),
+            Content::Status(status) if ![Code::Ok, Code::MessageNotFound].contains(&status.code()) => {
+                Some(Err(io::Error::other(format!("a receive failed: {status:?}"))))
+            }
+            Content::Status(_) | Content::DeliveryTimestamp(_) => None,
+        };
+        responses.into_iter().filter_map(message).collect()
+    }
+
+    /// Keeps a push consumer registered.
+    pub(super) async fn heartbeat(&self) -> io::Result<Code> {
+        let request =
+            proto::HeartbeatRequest { group: self.group.clone(), client_type: ClientType::PushConsumer.into() };
+        let response: proto::HeartbeatResponse =
+            self.next().0.unary("Heartbeat", &request).await.map_err(io::Error::other)?;
+        Ok(response.status.unwrap_or_default().code())
+    }
+
+    pub(super) async fn ack(&self, message: proto::Message) -> io::Result<Code> {
         let proto::SystemProperties { message_id, receipt_handle, .. } = message.system_properties.unwrap_or_default();
         let entry =
             proto::AckMessageEntry { message_id, receipt_handle: receipt_handle.unwrap_or_default(), lite_topic: None };

@@ -1,7 +1,9 @@
 //! The gRPC service: FerroMQ's broker beside Java's broker with its proxy in local mode, which is one JVM.
 
+pub(crate) mod driver;
 pub mod load;
 pub mod server;
+mod tls;
 
 use std::time::Duration;
 

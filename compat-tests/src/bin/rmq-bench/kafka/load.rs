@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
-use super::wire::{self, CORRELATION_ID_AT, Partition};
+use super::wire::{self, Acks, CORRELATION_ID_AT, Partition, Record};
 use crate::load::{Counters, Kind, Options, all, connect};
 use crate::window::Window;
 
@@ -39,15 +39,20 @@ impl Connection {
 
 /// Creates the topic if necessary, and waits until its partitions have a leader.
 pub(crate) async fn create_topic(options: &Options) -> io::Result<()> {
-    let mut connection = Connection::open(&options.broker).await?;
-    connection.call(&wire::metadata(&options.topic)).await?;
+    create_topic_with(&wire::metadata(&options.topic), &options.broker, &options.topic, options.queues).await
+}
+
+/// Repeats the request `creation` until `broker` leads all partitions, because it fails while nodes are still starting.
+pub(super) async fn create_topic_with(creation: &[u8], broker: &str, topic: &str, partitions: u32) -> io::Result<()> {
+    let mut connection = Connection::open(broker).await?;
     let deadline = Instant::now() + TOPIC_TIMEOUT;
-    for index in 0..options.queues {
-        let request = wire::fetch(Partition { topic: &options.topic, index }, 0, 1);
+    for index in 0..partitions {
+        let request = wire::fetch(Partition { topic, index }, 0, 1, Duration::ZERO);
         while let Err(code) = wire::fetched(connection.call(&request).await?) {
             if Instant::now() >= deadline {
                 return Err(io::Error::other(format!("partition {index} is not ready: error {code}")));
             }
+            connection.call(creation).await?;
             tokio::time::sleep(TOPIC_POLL_INTERVAL).await;
         }
     }
@@ -60,8 +65,10 @@ pub(crate) async fn run(options: &Options, end: Instant, counters: &Rc<Counters>
     match options.kind {
         Kind::Send { conns, window, size, batch, requests, .. } => {
             let value = vec![b'x'; size];
+            let record = Record { key: None, value: &value };
             for first in 0..conns as u32 {
-                let request = |index| wire::produce(Partition { topic: &options.topic, index }, &value, batch);
+                let request =
+                    |index| wire::produce(Partition { topic: &options.topic, index }, record, batch, Acks::Leader);
                 let frames = (0..options.queues).map(|queue| request((first + queue) % options.queues)).collect();
                 let window = Window::new(window, requests, end);
                 let connection = Connection::open(&options.broker).await?;
@@ -124,7 +131,7 @@ async fn pull(
     counters: &Counters,
 ) -> io::Result<()> {
     let mut fetch = async |offset, max_bytes| {
-        let response = connection.call(&wire::fetch(partition, offset, max_bytes)).await?;
+        let response = connection.call(&wire::fetch(partition, offset, max_bytes, Duration::ZERO)).await?;
         wire::fetched(response).map_err(|code| io::Error::other(format!("a fetch failed with error {code}")))
     };
     let first = fetch(0, 1).await?;

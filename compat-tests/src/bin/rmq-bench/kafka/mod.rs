@@ -1,6 +1,7 @@
 //! Apache Kafka under the loads that it has in common with RocketMQ. The load generator speaks Kafka's protocol itself,
 //! because on few cores the official clients would take most of the CPU from the broker.
 
+pub(crate) mod driver;
 pub mod load;
 pub mod server;
 mod wire;

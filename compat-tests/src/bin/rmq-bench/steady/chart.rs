@@ -1,6 +1,6 @@
 //! A chart of the percentiles of send latency, in SVG. Each load has a panel, and both axes are logarithmic.
 
-use super::loads::{Contender, Load, Variant};
+use super::loads::{Contender, Load};
 use super::results::{CHART_PERMILLES, Results};
 
 const PANELS_PER_ROW: usize = 3;
@@ -14,9 +14,7 @@ const PLOT_WIDTH: f64 = 210.0;
 const PLOT_HEIGHT: f64 = 140.0;
 
 pub(super) fn svg(results: &Results) -> String {
-    let mut loads = results.loads();
-    // Each server has another rate there, so the latencies are not comparable.
-    loads.retain(|load| load.variant != Variant::HighestRate);
+    let loads = results.loads();
     let (width, height) =
         (PANELS_PER_ROW * PANEL_WIDTH, TITLE_HEIGHT + loads.len().div_ceil(PANELS_PER_ROW) * PANEL_HEIGHT);
     let mut out = format!(
@@ -89,7 +87,9 @@ mod tests {
 
     #[test]
     fn each_server_has_a_curve_on_a_logarithmic_scale() {
-        let svg = svg(&Results::example());
+        let mut results = Results::example();
+        results.runs.retain(|run| run.load == "sync");
+        let svg = svg(&results);
         let curves = svg.split("<polyline points='").skip(1).map(|rest| rest.split('\'').next().unwrap());
         assert_eq!(Vec::from_iter(curves), ["0,140 210,0", "0,140 210,70"]);
     }

@@ -66,10 +66,10 @@ impl LoadClient {
                 format!("-Dsteady.backlogTopic={BACKLOG_TOPIC}"),
                 format!("-Dsteady.backlogRate={}", load.backlog_rate()),
             ]),
-            Variant::Plain | Variant::Proxy | Variant::Maintenance | Variant::HighestRate => {}
+            Variant::Plain | Variant::Proxy | Variant::Maintenance => {}
         }
         // At a moderate rate the optimizing compiler would compete with the servers long after the warm-up.
-        jvm.extend((load.variant != Variant::HighestRate).then(|| "-XX:TieredStopAtLevel=1".to_owned()));
+        jvm.push("-XX:TieredStopAtLevel=1".to_owned());
         let command = Java::long(&classes, main, &jvm).directory(home.path()).into_command();
         let (process, input, output) = Process::start_piped(main, command, &home.join("client.log"));
         LoadClient { process, input, output: BufReader::new(output).lines(), groups: groups.len(), home }

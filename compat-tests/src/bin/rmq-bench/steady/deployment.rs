@@ -1,13 +1,14 @@
 //! The servers of one measurement, with a disk for each broker.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use compat_tests::harness::disk::Disk;
 use test_support::block_on;
 
 use super::floor::FloorNode;
 use super::loads::{Contender, Load, QUEUES_PER_TOPIC};
+use super::options::ServerOptions;
 use super::rocketmq::RocketMq;
 use super::{Error, Options};
 use crate::kafka::server::Kafka;
@@ -17,18 +18,10 @@ const MAX_DISK_PERCENT: u64 = 88;
 
 /// Dropping this kills the servers, and then unmounts the disks.
 pub(super) struct Deployment {
-    nodes: Nodes,
+    pub(super) nodes: Nodes,
     pub(super) disks: Vec<Disk>,
-    /// The address that the client gets.
-    pub(super) address: String,
     /// The processes whose CPU time counts.
     pub(super) pids: Vec<u32>,
-}
-
-enum Nodes {
-    RocketMq(Box<RocketMq>),
-    Kafka(Vec<Kafka>),
-    Floor(Vec<FloorNode>),
 }
 
 impl Deployment {
@@ -38,27 +31,12 @@ impl Deployment {
             fs::create_dir_all(&mount)?;
             disks.push(Disk::mount_direct(&mount, u64::from(options.disk_gib.get()) << 30)?);
         }
-        let mut nodes = match server {
-            Contender::Java | Contender::Baseline | Contender::FerroMq => {
-                Nodes::RocketMq(Box::new(block_on(RocketMq::start(load, server, options, &disks))?))
-            }
-            Contender::Kafka => Nodes::Kafka(start_kafka(&disks, "")?),
-            Contender::KafkaFsync => Nodes::Kafka(start_kafka(&disks, "log.flush.interval.messages=1")?),
-            Contender::Floor => Nodes::Floor(FloorNode::start_group(load.durability, &disks)?),
-        };
-        let (address, pids) = match &mut nodes {
-            Nodes::RocketMq(servers) => (servers.address.to_string(), servers.pids()),
-            Nodes::Kafka(nodes) => (nodes[0].address().to_owned(), nodes.iter().map(Kafka::pid).collect()),
-            Nodes::Floor(nodes) => {
-                (nodes[0].address.to_string(), nodes.iter().map(|node| node.process.pid()).collect())
-            }
-        };
-        Ok(Deployment { nodes, disks, address, pids })
-    }
-
-    /// Whether a RocketMQ master has dropped a replica, and so does less work for a send.
-    pub(super) fn is_degraded(&self) -> bool {
-        matches!(&self.nodes, Nodes::RocketMq(servers) if block_on(servers.is_degraded()))
+        let homes = Vec::from_iter(disks.iter().map(|disk| disk.path().to_owned()));
+        let mut nodes = Nodes::start(load, server, &options.servers, &homes)?;
+        if let Nodes::RocketMq(servers) = &mut nodes {
+            block_on(servers.preload(load, options.duration, &disks[0]))?;
+        }
+        Ok(Deployment { pids: nodes.pids(), nodes, disks })
     }
 
     /// Fails if a disk is so full that it may have limited the server.
@@ -73,8 +51,57 @@ impl Deployment {
     }
 }
 
-fn start_kafka(disks: &[Disk], keys: &str) -> Result<Vec<Kafka>, Error> {
-    let homes: Vec<_> = disks.iter().map(|disk| disk.path().join("kafka")).collect();
-    let replication = format!("default.replication.factor={}\nmin.insync.replicas=2", disks.len());
+/// Dropping this kills the servers.
+pub(crate) enum Nodes {
+    RocketMq(Box<RocketMq>),
+    Kafka(Vec<Kafka>),
+    Floor(Vec<FloorNode>),
+}
+
+impl Nodes {
+    /// Starts a broker with its files in each of `homes`.
+    pub(crate) fn start(
+        load: &Load,
+        server: Contender,
+        options: &ServerOptions,
+        homes: &[PathBuf],
+    ) -> Result<Nodes, Error> {
+        Ok(match server {
+            Contender::Java | Contender::Baseline | Contender::FerroMq => {
+                Nodes::RocketMq(Box::new(block_on(RocketMq::start(load, server, options, homes))?))
+            }
+            Contender::Kafka => Nodes::Kafka(start_kafka(homes, "")?),
+            Contender::KafkaFsync => Nodes::Kafka(start_kafka(homes, "log.flush.interval.messages=1")?),
+            Contender::Floor => Nodes::Floor(FloorNode::start_group(load.durability, homes)?),
+        })
+    }
+
+    /// Returns the address that a client gets.
+    pub(crate) fn address(&self) -> String {
+        match self {
+            Nodes::RocketMq(servers) => servers.address.to_string(),
+            Nodes::Kafka(nodes) => nodes[0].address().to_owned(),
+            Nodes::Floor(nodes) => nodes[0].address.to_string(),
+        }
+    }
+
+    /// Returns the processes whose CPU time counts. The first is the master, or Kafka's node at [`Nodes::address`].
+    pub(crate) fn pids(&mut self) -> Vec<u32> {
+        match self {
+            Nodes::RocketMq(servers) => block_on(servers.pids()),
+            Nodes::Kafka(nodes) => nodes.iter().map(Kafka::pid).collect(),
+            Nodes::Floor(nodes) => nodes.iter().map(|node| node.process.pid()).collect(),
+        }
+    }
+
+    /// Whether a RocketMQ master has dropped a replica, and so does less work for a send.
+    pub(crate) fn is_degraded(&self) -> bool {
+        matches!(self, Nodes::RocketMq(servers) if block_on(servers.is_degraded()))
+    }
+}
+
+fn start_kafka(homes: &[PathBuf], keys: &str) -> Result<Vec<Kafka>, Error> {
+    let homes: Vec<_> = homes.iter().map(|home| home.join("kafka")).collect();
+    let replication = format!("default.replication.factor={}\nmin.insync.replicas=2", homes.len());
     Kafka::start_cluster(&homes, &format!("num.partitions={QUEUES_PER_TOPIC}\n{replication}\n{keys}"))
 }

@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::kafka;
 
-pub(super) const TOPIC: &str = "Steady";
-pub(super) const QUEUES_PER_TOPIC: usize = 8;
-pub(super) const BODY_BYTES: usize = 1024;
+pub(crate) const TOPIC: &str = "Steady";
+pub(crate) const QUEUES_PER_TOPIC: usize = 8;
+pub(crate) const BODY_BYTES: usize = 1024;
 pub(super) const BACKLOG_TOPIC: &str = "Backlog";
 /// Name and password of the clients of [`Variant::TlsAndAcls`].
-pub(super) const APPLICATION_USER: (&str, &str) = ("application", "a-password");
+pub(crate) const APPLICATION_USER: (&str, &str) = ("application", "a-password");
 
 const DEFAULTS: Load = Load {
     name: "defaults",
@@ -23,42 +23,45 @@ const DEFAULTS: Load = Load {
 };
 const REPLICAS: Load =
     Load { name: "replicas", label: "three replicas", rate: 500, durability: Durability::ThreeReplicas, ..DEFAULTS };
+const SECURE: Load =
+    Load { name: "secure", label: "three replicas, TLS and ACLs", variant: Variant::TlsAndAcls, ..REPLICAS };
 const GRPC: Load = Load { name: "grpc", label: "gRPC", rate: 500, protocol: Protocol::Grpc, ..DEFAULTS };
 
-pub(super) const LOADS: [Load; 11] = [
+pub(super) const LOADS: [Load; 10] = [
     DEFAULTS,
     Load { name: "groups", label: "ten consumer groups", rate: 500, groups: 10, ..DEFAULTS },
     Load { name: "sync", label: "`SYNC_FLUSH`", rate: 1000, durability: Durability::SyncFlush, ..DEFAULTS },
     REPLICAS,
-    Load { name: "secure", label: "three replicas, TLS and ACLs", variant: Variant::TlsAndAcls, ..REPLICAS },
+    SECURE,
     GRPC,
     Load { name: "proxy", label: "through `mqproxy`", rate: 500, variant: Variant::Proxy, ..DEFAULTS },
     Load { name: "proxy-grpc", label: "gRPC through `mqproxy`", variant: Variant::Proxy, ..GRPC },
     Load { name: "backlog", label: "beside a cold backlog", variant: Variant::ColdBacklog, ..DEFAULTS },
     Load { name: "maintenance", label: "beside background work", variant: Variant::Maintenance, ..DEFAULTS },
-    Load {
-        name: "highest-rate",
-        label: "three replicas, highest rate with a p99 under 20 ms",
-        rate: 1000,
-        variant: Variant::HighestRate,
-        ..REPLICAS
-    },
+];
+
+/// The capacity benchmark measures these layouts.
+pub(crate) const LAYOUTS: [Load; 4] = [
+    Load { name: "single", label: "one broker", ..DEFAULTS },
+    REPLICAS,
+    SECURE,
+    Load { name: "grpc", label: "three replicas, TLS and ACLs, gRPC", protocol: Protocol::Grpc, ..SECURE },
 ];
 
 #[derive(Clone, Copy)]
-pub(super) struct Load {
-    pub(super) name: &'static str,
+pub(crate) struct Load {
+    pub(crate) name: &'static str,
     pub(super) label: &'static str,
-    /// Messages per second. The search for the highest rate begins here.
+    /// Messages per second. The capacity benchmark chooses its own rates.
     pub(super) rate: u32,
     groups: usize,
-    pub(super) protocol: Protocol,
+    pub(crate) protocol: Protocol,
     pub(super) durability: Durability,
-    pub(super) variant: Variant,
+    pub(crate) variant: Variant,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(crate) enum Protocol {
     Remoting,
     Grpc,
 }
@@ -72,21 +75,20 @@ pub(super) enum Durability {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Variant {
+pub(crate) enum Variant {
     Plain,
     TlsAndAcls,
     Proxy,
     ColdBacklog,
     Maintenance,
-    HighestRate,
 }
 
 impl Load {
-    pub(super) fn brokers(&self) -> usize {
+    pub(crate) fn brokers(&self) -> usize {
         if self.durability == Durability::ThreeReplicas { 3 } else { 1 }
     }
 
-    pub(super) fn groups(&self) -> Vec<String> {
+    pub(crate) fn groups(&self) -> Vec<String> {
         (0..self.groups).map(|number| format!("group{number}")).collect()
     }
 
@@ -99,7 +101,7 @@ impl Load {
 /// The implementation under a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Contender {
+pub(crate) enum Contender {
     Java,
     Kafka,
     KafkaFsync,
@@ -114,7 +116,7 @@ impl Contender {
     pub(super) const ALL: [Self; 6] =
         [Self::Java, Self::Kafka, Self::KafkaFsync, Self::Baseline, Self::FerroMq, Self::Floor];
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Java => "java",
             Self::Kafka => "kafka",
@@ -135,13 +137,12 @@ impl Contender {
         }
     }
 
-    pub(super) fn is_jvm(self) -> bool {
+    pub(crate) fn is_jvm(self) -> bool {
         matches!(self, Self::Java | Self::Kafka | Self::KafkaFsync)
     }
 
-    pub(super) fn can_run(self, load: &Load) -> bool {
-        let is_plain =
-            load.protocol == Protocol::Remoting && matches!(load.variant, Variant::Plain | Variant::HighestRate);
+    pub(crate) fn can_run(self, load: &Load) -> bool {
+        let is_plain = load.protocol == Protocol::Remoting && load.variant == Variant::Plain;
         match self {
             Self::Baseline | Self::FerroMq => true,
             Self::Java => load.variant != Variant::Maintenance,

@@ -10,15 +10,12 @@ use super::client::{LoadClient, Purpose};
 use super::deployment::Deployment;
 use super::loads::{BODY_BYTES, Contender, Load, Variant};
 use super::results::{CHART_PERMILLES, Metric, Outcome};
-use super::statistics::{StepCost, highest_rate, is_level};
+use super::statistics::{StepCost, is_level};
 use super::{Error, Options, maintenance};
 use crate::figures::{CompilerUsage, Usage, median};
 use crate::summary::rounded;
 use crate::warm::Filler;
 
-const MAX_SEND_P99: Duration = Duration::from_millis(20);
-/// With a higher end-to-end latency, the consumer does not keep up.
-const MAX_DELIVERY_P99: Duration = Duration::from_secs(1);
 /// One second at this rate reaches every queue.
 const PROBE_RATE: u32 = 50;
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,13 +31,12 @@ pub(super) fn run(
     filler.map(Filler::fill).transpose()?;
     eprintln!("  process ids: {:?}", deployment.pids);
     let mut measurement =
-        Measurement { client: LoadClient::start(load, server, &deployment.address), deployment, load, options };
+        Measurement { client: LoadClient::start(load, server, &deployment.nodes.address()), deployment, load, options };
     measurement.wait_until_ready()?;
     let costs = measurement.warm_up(server)?;
     let mut outcome = match load.variant {
-        Variant::HighestRate => measurement.search()?,
         Variant::Maintenance => measurement.phase_with_maintenance(&work.join("backup"))?,
-        _ => measurement.phase(load.rate, options.duration, Purpose::Measurement)?,
+        _ => measurement.phase(options.duration, Purpose::Measurement)?,
     };
     outcome.metrics.insert(Metric::WarmUpSeconds, costs.len() as f64 * options.step.as_secs_f64());
     if server.is_jvm() && !is_level(&costs) {
@@ -49,7 +45,6 @@ pub(super) fn run(
     if outcome.metrics.get(&Metric::FailedSends).is_some_and(|count| *count > 0.0) {
         test_support::print_log_end("the client", &measurement.client.process.log());
     }
-    outcome.warnings.iter().for_each(|warning| eprintln!("! {warning}"));
     Ok(outcome)
 }
 
@@ -69,13 +64,13 @@ struct Snapshot {
 }
 
 impl Measurement<'_> {
-    /// Waits until all groups receive from all queues, which also means that no earlier load is left.
+    /// Waits until all groups receive from all queues.
     fn wait_until_ready(&mut self) -> Result<(), Error> {
         let start = Instant::now();
         while start.elapsed() < READY_TIMEOUT {
             self.deployment.check_free_space()?;
             self.client.send(PROBE_RATE, Duration::from_secs(1), Purpose::WarmUp)?;
-            if self.client.latencies()?.iter().all(|it| it.missing == 0) && !self.deployment.is_degraded() {
+            if self.client.latencies()?.iter().all(|it| it.missing == 0) && !self.deployment.nodes.is_degraded() {
                 return Ok(());
             }
         }
@@ -87,7 +82,7 @@ impl Measurement<'_> {
         let Options { warm_up, max_warm_up, step, .. } = *self.options;
         let (mut costs, mut elapsed) = (Vec::new(), Duration::ZERO);
         while elapsed < warm_up || (server.is_jvm() && !is_level(&costs) && elapsed < max_warm_up) {
-            let metrics = self.phase(self.load.rate, step, Purpose::WarmUp)?.metrics;
+            let metrics = self.phase(step, Purpose::WarmUp)?.metrics;
             costs.push(StepCost {
                 cpu_us: metrics[&Metric::CpuUs],
                 compiler_percent: metrics[&Metric::CompilerPercent],
@@ -97,38 +92,19 @@ impl Measurement<'_> {
         Ok(costs)
     }
 
-    fn search(&mut self) -> Result<Outcome, Error> {
-        let max_rate = self.options.max_rate.get();
-        let best = highest_rate(self.load.rate, max_rate, |rate| -> Result<_, Error> {
-            self.wait_until_ready()?;
-            let mut outcome = self.phase(rate, self.options.step, Purpose::Measurement)?;
-            let is_sustained = outcome.warnings.is_empty()
-                && outcome.metrics[&Metric::SendP99Ms] < millis(MAX_SEND_P99)
-                && outcome.metrics[&Metric::DeliveryP99Ms] < millis(MAX_DELIVERY_P99);
-            outcome.warnings.extend((rate == max_rate).then(|| "the search has reached --max-rate".to_owned()));
-            Ok(is_sustained.then_some(outcome))
-        })?;
-        // This round counts as zero, because leaving it out would raise the median.
-        Ok(best.unwrap_or_else(|| Outcome {
-            metrics: BTreeMap::from([(Metric::Rate, 0.0)]),
-            warnings: vec![format!("no rate was sustained with a p99 under {MAX_SEND_P99:?}")],
-            ..Outcome::default()
-        }))
-    }
-
     fn phase_with_maintenance(&mut self, backup: &Path) -> Result<Outcome, Error> {
         let (store, duration) = (self.deployment.disks[0].path().join("store"), self.options.duration);
         std::thread::scope(|scope| {
             let maintenance = scope.spawn(|| maintenance::run(&store, backup, duration));
-            let mut outcome = self.phase(self.load.rate, duration, Purpose::Measurement)?;
+            let mut outcome = self.phase(duration, Purpose::Measurement)?;
             let result = maintenance.join().map_err(|_| "the maintenance thread has panicked")?;
             outcome.warnings.extend(result.err().map(|error| error.to_string()));
             Ok(outcome)
         })
     }
 
-    fn phase(&mut self, rate: u32, duration: Duration, purpose: Purpose) -> Result<Outcome, Error> {
-        let before = self.snapshot()?;
+    fn phase(&mut self, duration: Duration, purpose: Purpose) -> Result<Outcome, Error> {
+        let (rate, before) = (self.load.rate, self.snapshot()?);
         let backlog_messages = f64::from(self.client.send(rate, duration, purpose)?);
         let after = self.snapshot()?;
         let [sends, deliveries] = self.client.latencies()?;
@@ -167,7 +143,7 @@ impl Measurement<'_> {
         if sends.missing + deliveries.missing > 0 {
             warnings.push(format!("{} sends failed, and {} deliveries are missing", sends.missing, deliveries.missing));
         }
-        warnings.extend(self.deployment.is_degraded().then(|| "a replica was not in sync".to_owned()));
+        warnings.extend(self.deployment.nodes.is_degraded().then(|| "a replica was not in sync".to_owned()));
         if self.load.variant == Variant::ColdBacklog {
             let amplification = per_device(|it| it.read_bytes) / backlog_messages.max(1.0) / BODY_BYTES as f64;
             metrics.extend([

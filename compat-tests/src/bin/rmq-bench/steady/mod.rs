@@ -2,17 +2,17 @@
 
 mod chart;
 mod client;
-mod deployment;
+pub(crate) mod deployment;
 pub(crate) mod floor;
-mod interrupt;
-mod loads;
+pub(crate) mod interrupt;
+pub(crate) mod loads;
 mod maintenance;
 mod measurement;
-mod options;
-mod results;
+pub(crate) mod options;
+pub(crate) mod results;
 mod rocketmq;
-mod statistics;
-mod table;
+pub(crate) mod statistics;
+pub(crate) mod table;
 
 use std::fs;
 use std::path::Path;
@@ -20,15 +20,13 @@ use std::path::Path;
 use compat_tests::harness::{binaries, disk};
 
 pub(crate) use self::options::Options;
-use self::results::{Results, Run};
+use self::results::Results;
 use crate::generated::GeneratedPart;
-use crate::hardware::hardware;
 use crate::servers::{Store, scratch};
 use crate::warm::Filler;
 
 type Error = Box<dyn std::error::Error>;
 
-const RESULTS_FILE: &str = "results.json";
 /// This copy keeps the metrics that the manual omits, and lets a later run replace single loads.
 const PUBLISHED_RESULTS: &str = "docs/internals/steady-results.json";
 
@@ -36,7 +34,7 @@ const PUBLISHED_RESULTS: &str = "docs/internals/steady-results.json";
 pub(crate) fn run(options: &Options) -> Result<(), Error> {
     let output = options.output.clone().unwrap_or_else(|| binaries::target().join("bench-steady"));
     if options.render {
-        return render(&read_results(&output)?, &output, options);
+        return render(&Results::read(&output)?, &output, options);
     }
     let plan = options.plan()?;
     disk::enter_namespace()?;
@@ -45,37 +43,20 @@ pub(crate) fn run(options: &Options) -> Result<(), Error> {
     let work = Store::create(scratch().join("steady"))?;
     interrupt::clean_up_on_signal(work.0.clone())?;
     let filler = (!options.cold).then(|| Filler::new(&work.0)).transpose()?;
-    let command = format!("cargo xtask bench {}", Vec::from_iter(std::env::args().skip(1)).join(" "));
-    let mut results = Results { command, hardware: hardware()?, runs: Vec::new(), errors: Vec::new() };
+    let mut results = Results::new()?;
     if options.append {
-        results.inherit(read_results(&output)?, &Vec::from_iter(plan.iter().map(|(_, load, _)| load.name)));
+        results.inherit(Results::read(&output)?, &Vec::from_iter(plan.iter().map(|(_, load, _)| load.name)));
     }
     for (round, load, server) in plan {
-        let title = format!("round {round} of {}, {}, {}", options.rounds, load.name, server.name());
-        eprintln!("{title}");
-        // The fixtures panic if a server fails, which must not cost the remaining hours of measurements.
-        let outcome = std::panic::catch_unwind(|| measurement::run(&load, server, options, &work.0, filler.as_ref()));
-        match outcome.unwrap_or_else(|_| Err("a server or the client has failed".into())) {
-            Ok(outcome) => results.runs.push(Run { load: load.name.to_owned(), server, round, outcome }),
-            Err(error) => {
-                eprintln!("! {error}");
-                results.errors.push(format!("{title}: {error}"));
-            }
-        }
-        fs::write(output.join(RESULTS_FILE), serde_json::to_string_pretty(&results)?)?;
+        results.measure(round, &load, server, || measurement::run(&load, server, options, &work.0, filler.as_ref()));
+        results.save(&output)?;
     }
     render(&results, &output, options)?;
     if results.errors.is_empty() { Ok(()) } else { Err("not all measurements have a result".into()) }
 }
 
-fn read_results(output: &Path) -> Result<Results, Error> {
-    let file = output.join(RESULTS_FILE);
-    let json = fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
-    Ok(serde_json::from_slice(&json)?)
-}
-
 fn render(results: &Results, output: &Path, options: &Options) -> Result<(), Error> {
-    let (summary, details) = (table::summary(results), table::details(results));
+    let (summary, details) = (table::summary(results), table::details(results, &results.loads()));
     println!("\n{details}\n{summary}");
     fs::write(output.join("summary.md"), &summary)?;
     fs::write(output.join("details.md"), details)?;

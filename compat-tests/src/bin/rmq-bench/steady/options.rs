@@ -13,25 +13,18 @@ use super::loads::{Contender, LOADS, Load, Variant};
 #[derive(StructOpt)]
 pub(crate) struct Options {
     /// Loads, separated by commas: defaults, groups, sync, replicas, secure, grpc, proxy, proxy-grpc, backlog,
-    /// maintenance, highest-rate [default: all]
+    /// maintenance [default: all]
     #[structopt(long, use_delimiter = true, parse(try_from_str = parse_load))]
     loads: Vec<Load>,
-    /// Servers, separated by commas: java, kafka, kafka-fsync, ferromq, floor [default: all]
-    #[structopt(long, use_delimiter = true, parse(try_from_str = parse_server))]
-    servers: Vec<Contender>,
-    /// The directory with FerroMQ's mqbroker and mqproxy [default: the release build]
-    #[structopt(long, value_name = "DIR")]
-    programs: Option<PathBuf>,
-    /// A second such directory, which is measured beside the other servers
-    #[structopt(long, value_name = "DIR")]
-    baseline: Option<PathBuf>,
+    #[structopt(flatten)]
+    pub(super) servers: ServerOptions,
     /// Rounds of each load and server
     #[structopt(long, default_value = "3", parse(try_from_str = parse_positive))]
     pub(super) rounds: NonZeroU32,
     /// Seconds of a measurement
     #[structopt(long = "secs", value_name = "SECS", default_value = "60", parse(try_from_str = parse_seconds))]
     pub(super) duration: Duration,
-    /// Seconds of each step of the warm-up, and of the search for the highest rate
+    /// Seconds of each step of the warm-up
     #[structopt(long = "step-secs", value_name = "SECS", default_value = "10", parse(try_from_str = parse_seconds))]
     pub(super) step: Duration,
     /// Seconds of warm-up for every server
@@ -43,12 +36,6 @@ pub(crate) struct Options {
     /// Messages per second, instead of each load's own rate
     #[structopt(long, parse(try_from_str = parse_positive))]
     rate: Option<NonZeroU32>,
-    /// Messages per second at which the search for the highest rate ends
-    #[structopt(long, default_value = "256000", parse(try_from_str = parse_positive))]
-    pub(super) max_rate: NonZeroU32,
-    /// A further line for the configuration of FerroMQ's and Java's brokers
-    #[structopt(long = "set", value_name = "KEY=VALUE", number_of_values = 1, parse(try_from_str = parse_setting))]
-    pub(super) settings: Vec<(String, String)>,
     /// GiB of each broker's disk
     #[structopt(long, default_value = "12", parse(try_from_str = parse_positive))]
     pub(super) disk_gib: NonZeroU32,
@@ -73,24 +60,11 @@ impl Options {
     /// Returns the measurements with their rounds. Every second round reverses the servers, so that a drift of the
     /// machine favours none.
     pub(super) fn plan(&self) -> Result<Vec<(u32, Load, Contender)>, Error> {
-        if self.servers.contains(&Contender::Baseline) && self.baseline.is_none() {
-            return Err("the server `baseline` needs --baseline".into());
-        }
-        let mut servers = Vec::from_iter(Contender::ALL.into_iter().filter(|server| match server {
-            Contender::Baseline => self.baseline.is_some(),
-            _ => self.servers.is_empty() || self.servers.contains(server),
-        }));
         let mut loads = if self.loads.is_empty() { LOADS.to_vec() } else { self.loads.clone() };
         for load in &mut loads {
             load.rate = self.rate.map_or(load.rate, NonZeroU32::get);
         }
-        let has_proxy = loads.iter().any(|load| load.variant == Variant::Proxy);
-        for name in ["mqbroker"].into_iter().chain(has_proxy.then_some("mqproxy")) {
-            let mut paths = self.programs.iter().chain(&self.baseline).map(|dir| dir.join(name));
-            if let Some(path) = paths.find(|path| !path.is_file()) {
-                return Err(format!("{} does not exist", path.display()).into());
-            }
-        }
+        let mut servers = self.servers.select(&loads)?;
         let mut plan = Vec::new();
         for round in 1..=self.rounds.get() {
             for load in &loads {
@@ -98,10 +72,48 @@ impl Options {
             }
             servers.reverse();
         }
-        if plan.is_empty() {
+        Ok(plan)
+    }
+}
+
+// A doc comment here would replace the description of each command that has these options.
+#[derive(StructOpt)]
+pub(crate) struct ServerOptions {
+    /// Servers, separated by commas: java, kafka, kafka-fsync, ferromq, floor [default: all]
+    #[structopt(long, use_delimiter = true, parse(try_from_str = parse_server))]
+    servers: Vec<Contender>,
+    /// The directory with FerroMQ's mqbroker and mqproxy [default: the release build]
+    #[structopt(long, value_name = "DIR")]
+    programs: Option<PathBuf>,
+    /// A second such directory, which is measured beside the other servers
+    #[structopt(long, value_name = "DIR")]
+    baseline: Option<PathBuf>,
+    /// A further line for the configuration of FerroMQ's and Java's brokers
+    #[structopt(long = "set", value_name = "KEY=VALUE", number_of_values = 1, parse(try_from_str = parse_setting))]
+    pub(super) settings: Vec<(String, String)>,
+}
+
+impl ServerOptions {
+    /// Returns the servers to measure, after a check that their programs for `loads` exist.
+    pub(crate) fn select(&self, loads: &[Load]) -> Result<Vec<Contender>, Error> {
+        if self.servers.contains(&Contender::Baseline) && self.baseline.is_none() {
+            return Err("the server `baseline` needs --baseline".into());
+        }
+        let servers = Vec::from_iter(Contender::ALL.into_iter().filter(|server| match server {
+            Contender::Baseline => self.baseline.is_some(),
+            _ => self.servers.is_empty() || self.servers.contains(server),
+        }));
+        let has_proxy = loads.iter().any(|load| load.variant == Variant::Proxy);
+        for name in ["mqbroker"].into_iter().chain(has_proxy.then_some("mqproxy")) {
+            let mut paths = self.programs.iter().chain(&self.baseline).map(|dir| dir.join(name));
+            if let Some(path) = paths.find(|path| !path.is_file()) {
+                return Err(format!("{} does not exist", path.display()).into());
+            }
+        }
+        if !servers.iter().any(|server| loads.iter().any(|load| server.can_run(load))) {
             return Err("none of these servers can run one of these loads; the server `ferromq` runs every load".into());
         }
-        Ok(plan)
+        Ok(servers)
     }
 
     /// Returns the path of one of FerroMQ's programs. A link keeps its name, by which `ferromq` chooses its role.
@@ -121,11 +133,11 @@ fn parse_server(name: &str) -> Result<Contender, String> {
     server.ok_or_else(|| format!("the servers are {}", Contender::ALL.map(Contender::name).join(", ")))
 }
 
-fn parse_positive(text: &str) -> Result<NonZeroU32, &'static str> {
+pub(crate) fn parse_positive(text: &str) -> Result<NonZeroU32, &'static str> {
     text.parse().map_err(|_| "expected a whole number, at least 1")
 }
 
-fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
+pub(crate) fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
     Ok(Duration::from_secs(parse_positive(text)?.get().into()))
 }
 

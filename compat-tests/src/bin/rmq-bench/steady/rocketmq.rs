@@ -1,7 +1,7 @@
 //! FerroMQ's or Java's brokers and proxy for a load. The name server and the controller are always FerroMQ's.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use super::loads::{
     APPLICATION_USER, BACKLOG_TOPIC, BODY_BYTES, Contender, Durability, Load, Protocol, QUEUES_PER_TOPIC, TOPIC,
     Variant,
 };
-use super::{Error, Options, maintenance};
+use super::options::ServerOptions;
+use super::{Error, maintenance};
 use crate::servers::BROKER_JVM;
 use crate::suite::load_at;
 
@@ -37,7 +38,7 @@ const PADDING_FILES: usize = 3;
 const PADDING_BODY_BYTES: usize = 1 << 20;
 const PROXY_READY: &str = "startup successfully";
 
-pub(super) struct RocketMq {
+pub(crate) struct RocketMq {
     proxy: Option<Server>,
     cluster: Cluster,
     /// The name server's address for a remoting client, or the endpoint for a gRPC client.
@@ -48,36 +49,32 @@ impl RocketMq {
     pub(super) async fn start(
         load: &Load,
         server: Contender,
-        options: &Options,
-        disks: &[Disk],
+        options: &ServerOptions,
+        homes: &[PathBuf],
     ) -> Result<RocketMq, Error> {
         let mut cluster = layout(load, options).without_starting_brokers().await;
-        for (number, disk) in disks.iter().enumerate() {
+        for (number, home) in homes.iter().enumerate() {
             select_program(cluster.broker(number), "mqbroker", server, options)?;
-            cluster.broker(number).set_key("storePathRootDir", disk.path().join("store").display());
+            cluster.broker(number).set_key("storePathRootDir", home.join("store").display());
         }
-        let name_server = cluster.name_server_addr();
-        let mut address = if load.protocol == Protocol::Grpc { cluster.addr(0) } else { name_server };
         let has_local_proxy =
             server == Contender::Java && load.protocol == Protocol::Grpc && load.variant != Variant::Proxy;
-        if has_local_proxy {
-            address = (Ipv4Addr::LOCALHOST, ports::broker_port()).into();
-            let keys = json!({"rocketMQClusterName": CLUSTER_NAME, "namesrvAddr": name_server, "grpcServerPort": address.port()});
-            cluster.broker(0).enable_proxy(keys);
-        }
+        let local_proxy = has_local_proxy.then(|| enable_local_proxy(&mut cluster, load));
         if server != Contender::Java && !options.settings.is_empty() {
             check_config(cluster.broker(0), &options.program(server, "mqbroker")?)?;
         }
         cluster.start_brokers().await;
-        if has_local_proxy {
-            cluster.broker(0).process_mut().wait_for_output(PROXY_READY);
-        }
-        if load.variant == Variant::ColdBacklog {
-            store_backlog(&mut cluster, load, options.duration, &disks[0]).await?;
-        }
-        if load.variant == Variant::Maintenance {
-            fill_topic(&mut cluster, BACKLOG_TOPIC, BODY_BYTES, maintenance::BURST_BYTES / BODY_BYTES).await?;
-        }
+        let mut address = match (local_proxy, load.protocol) {
+            (Some(_), _) if cluster.master().await != 0 => {
+                return Err("the broker with the proxy is not the master".into());
+            }
+            (Some(address), _) => {
+                cluster.broker(0).process_mut().wait_for_output(PROXY_READY);
+                address
+            }
+            (None, Protocol::Grpc) => cluster.addr(cluster.master().await),
+            (None, Protocol::Remoting) => cluster.name_server_addr(),
+        };
         create_metadata(&cluster, load).await;
         let proxy = (load.variant == Variant::Proxy).then(|| start_proxy(&mut cluster, server, options)).transpose()?;
         if let Some(proxy) = &proxy {
@@ -86,9 +83,22 @@ impl RocketMq {
         Ok(RocketMq { proxy, cluster, address })
     }
 
-    /// Returns the process ids of the brokers and the proxy.
-    pub(super) fn pids(&mut self) -> Vec<u32> {
-        let brokers = self.cluster.all().map(|number| self.cluster.broker(number).process().pid());
+    /// Stores the messages that a load of `duration` needs at its start.
+    pub(super) async fn preload(&mut self, load: &Load, duration: Duration, disk: &Disk) -> Result<(), Error> {
+        match load.variant {
+            Variant::ColdBacklog => store_backlog(&mut self.cluster, load, duration, disk).await,
+            Variant::Maintenance => {
+                fill_topic(&mut self.cluster, BACKLOG_TOPIC, BODY_BYTES, maintenance::BURST_BYTES / BODY_BYTES).await
+            }
+            Variant::Plain | Variant::TlsAndAcls | Variant::Proxy => Ok(()),
+        }
+    }
+
+    /// Returns the process ids of the master, its replicas and the proxy.
+    pub(super) async fn pids(&mut self) -> Vec<u32> {
+        let mut numbers = Vec::from_iter(self.cluster.all());
+        numbers.swap(0, self.cluster.master().await);
+        let brokers = numbers.into_iter().map(|number| self.cluster.broker(number).process().pid());
         brokers.chain(self.proxy.iter().map(|proxy| proxy.process().pid())).collect()
     }
 
@@ -98,7 +108,7 @@ impl RocketMq {
     }
 }
 
-fn layout(load: &Load, options: &Options) -> Builder {
+fn layout(load: &Load, options: &ServerOptions) -> Builder {
     let builder = match load.durability {
         Durability::AsyncFlush => Cluster::builder(),
         Durability::SyncFlush => Cluster::builder().key("flushDiskType", "SYNC_FLUSH"),
@@ -109,12 +119,12 @@ fn layout(load: &Load, options: &Options) -> Builder {
         Variant::TlsAndAcls => builder.authentication().key("tls.enable", true),
         Variant::ColdBacklog => builder.key("mappedFileSizeCommitLog", BACKLOG_FILE_BYTES),
         Variant::Maintenance => builder.keys(maintenance::BROKER_KEYS),
-        Variant::Plain | Variant::Proxy | Variant::HighestRate => builder,
+        Variant::Plain | Variant::Proxy => builder,
     };
     options.settings.iter().fold(builder, |builder, (key, value)| builder.key(key, value))
 }
 
-fn select_program(node: &mut Server, name: &str, server: Contender, options: &Options) -> Result<(), Error> {
+fn select_program(node: &mut Server, name: &str, server: Contender, options: &ServerOptions) -> Result<(), Error> {
     if server == Contender::Java {
         node.set_implementation(ServerKind::Java.into());
         node.set_jvm_options(&BROKER_JVM);
@@ -169,7 +179,23 @@ async fn fill_topic(cluster: &mut Cluster, topic: &str, size: usize, count: usiz
     load_at(&address, pid, &Vec::from_iter(arguments.split(' '))).map(drop)
 }
 
-fn start_proxy(cluster: &mut Cluster, server: Contender, options: &Options) -> Result<Server, Error> {
+/// Gives the first Java broker a proxy in local mode, and returns its address for gRPC clients.
+fn enable_local_proxy(cluster: &mut Cluster, load: &Load) -> SocketAddr {
+    let port = ports::broker_port();
+    let mut keys =
+        json!({"rocketMQClusterName": CLUSTER_NAME, "namesrvAddr": cluster.name_server_addr(), "grpcServerPort": port});
+    if load.variant == Variant::TlsAndAcls {
+        for (key, class) in [("authentication", "Authentication"), ("authorization", "Authorization")] {
+            keys[format!("{key}Enabled")] = true.into();
+            keys[format!("{key}MetadataProvider")] =
+                format!("org.apache.rocketmq.proxy.auth.Proxy{class}MetadataProvider").into();
+        }
+    }
+    cluster.broker(0).enable_proxy(keys);
+    (Ipv4Addr::LOCALHOST, port).into()
+}
+
+fn start_proxy(cluster: &mut Cluster, server: Contender, options: &ServerOptions) -> Result<Server, Error> {
     let mut proxy = Server::on_loopback(Program::Proxy, cluster.name_server().home().with_file_name("proxy"));
     select_program(&mut proxy, "mqproxy", server, options)?;
     proxy.set_keys("proxyMode=cluster\nremotingAccessAddr=127.0.0.1");

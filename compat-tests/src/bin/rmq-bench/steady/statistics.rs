@@ -1,4 +1,4 @@
-//! Percentiles, the end of a warm-up, and the search for the highest rate.
+//! Percentiles, and the end of a warm-up.
 
 use std::time::Duration;
 
@@ -9,11 +9,7 @@ const WINDOW_SECONDS: usize = 5;
 const LEVEL_STEPS: usize = 3;
 const LEVEL_TOLERANCE: f64 = 0.05;
 /// A warm JVM spends at most this percentage of its CPU time in the JIT compiler.
-const MAX_COMPILER_PERCENT: f64 = 10.0;
-/// The search ends when a rate that failed is at most this factor above one that was sustained.
-const RATE_RESOLUTION: f64 = 1.1;
-/// The search gives up below this fraction of its first rate.
-const LOWEST_RATE_DIVISOR: u32 = 8;
+pub(crate) const MAX_COMPILER_PERCENT: f64 = 10.0;
 
 /// Latencies in the order in which the messages were due. There is at least one.
 pub(super) struct Latencies {
@@ -68,30 +64,6 @@ pub(super) fn is_level(costs: &[StepCost]) -> bool {
     })
 }
 
-/// Doubles the rate until it fails, then bisects, and returns the outcome of the highest sustained rate. `attempt` returns
-/// `None` if its rate was not sustained. A rate gets two attempts, so that one stall does not halve the result.
-pub(super) fn highest_rate<T, E>(
-    first: u32,
-    max: u32,
-    mut attempt: impl FnMut(u32) -> Result<Option<T>, E>,
-) -> Result<Option<T>, E> {
-    let (mut best, mut sustained, mut failed) = (None, 0, None);
-    let mut rate = first.min(max);
-    let lowest = rate / LOWEST_RATE_DIVISOR;
-    while rate > sustained && rate >= lowest {
-        match (0..2).find_map(|_| attempt(rate).transpose()).transpose()? {
-            Some(outcome) => (best, sustained) = (Some(outcome), rate),
-            None => failed = Some(rate),
-        }
-        rate = match failed {
-            None => rate.saturating_mul(2).min(max),
-            Some(failed) if f64::from(failed) <= f64::from(sustained) * RATE_RESOLUTION => break,
-            Some(failed) => sustained.midpoint(failed),
-        };
-    }
-    Ok(best)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -138,26 +110,5 @@ mod tests {
         let percentages = [45.0, 44.0, 46.0, 41.0, 43.0, 40.0, 20.0, 6.0, 8.0, 5.0];
         let costs = percentages.map(|compiler_percent| StepCost { cpu_us: 1600.0, compiler_percent });
         assert_eq!((0..=costs.len()).find(|steps| is_level(&costs[..*steps])), Some(10));
-    }
-
-    fn search(mut is_sustained: impl FnMut(u32) -> bool) -> Option<u32> {
-        highest_rate(1000, 50_000, |rate| Ok::<_, ()>(is_sustained(rate).then_some(rate))).unwrap()
-    }
-
-    #[test]
-    fn the_search_comes_within_a_tenth_of_the_capacity() {
-        for capacity in (125..50_000).step_by(97) {
-            let found = search(|rate| rate <= capacity).unwrap();
-            assert!(found <= capacity && capacity * 10 <= found * 11, "{found} for {capacity}");
-        }
-    }
-
-    #[test]
-    fn the_search_is_bounded_and_survives_single_stalls() {
-        assert_eq!(search(|rate| rate < 125), None);
-        let mut tried = std::collections::BTreeSet::new();
-        assert_eq!(search(|rate| !tried.insert(rate)), Some(50_000));
-        assert_eq!(highest_rate(1, 9, |_| Ok::<Option<u32>, ()>(None)), Ok(None));
-        assert_eq!(highest_rate(1, 9, |_| Err::<Option<u32>, _>("full")), Err("full"));
     }
 }

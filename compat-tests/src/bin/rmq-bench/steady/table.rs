@@ -20,20 +20,20 @@ pub(super) fn headline(results: &Results) -> Option<String> {
     (!loads.is_empty()).then(|| overview(results, &loads, &HEADLINE_SERVERS, &HEADLINE_METRICS, median))
 }
 
-/// Returns the method, the medians and ranges of the main metrics, and the warnings. The search for the highest rate has
-/// a table of its own, because it compares other servers.
+/// Returns the method, the medians and ranges of the main metrics, and the warnings.
 pub(super) fn summary(results: &Results) -> String {
-    let (searches, fixed_rates): (Vec<_>, _) =
-        results.loads().into_iter().partition(|load| load.variant == Variant::HighestRate);
-    let groups = [fixed_rates, searches].into_iter().filter(|loads| !loads.is_empty());
-    let tables =
-        groups.map(|loads| overview(results, &loads, &results.servers(&loads), &SUMMARY_METRICS, median_and_range));
-    format!("{}\n{}{}", method(results), Vec::from_iter(tables).join("\n"), warnings(results))
+    summary_of(results, &results.loads(), &SUMMARY_METRICS)
+}
+
+/// Returns the same for other loads and metrics.
+pub(crate) fn summary_of(results: &Results, loads: &[Load], metrics: &[Metric]) -> String {
+    let table = overview(results, loads, &results.servers(loads), metrics, median_and_range);
+    format!("{}\n{table}{}", method(results), warnings(results))
 }
 
 /// Returns the method, a table for each load with medians, ranges and ratios to FerroMQ, and the warnings.
-pub(super) fn details(results: &Results) -> String {
-    let tables = Vec::from_iter(results.loads().iter().map(|load| load_table(results, load)));
+pub(crate) fn details(results: &Results, loads: &[Load]) -> String {
+    let tables = Vec::from_iter(loads.iter().map(|load| load_table(results, load)));
     format!("{}\n{}{}", method(results), tables.join("\n"), warnings(results))
 }
 
@@ -59,16 +59,16 @@ fn overview(
     let mut out = header("load", servers.iter().map(|server| server.label()).collect());
     for load in loads {
         let rate = servers.iter().find_map(|server| figure(results, load, *server, Metric::Rate));
-        let title = match rate.filter(|_| load.variant != Variant::HighestRate) {
+        let title = match rate.filter(|_| !metrics.contains(&Metric::Rate)) {
             Some(rate) => format!("{}, {}/s", load.label, rounded(rate.median)),
             None => load.label.to_owned(),
         };
         let metrics: &[Metric] = match load.variant {
-            Variant::HighestRate => &[Metric::Rate],
             Variant::Maintenance => &[Metric::SendP99Ms, Metric::WorstWindowMs],
             _ => metrics,
         };
-        for metric in metrics {
+        let is_measured = |metric: &&Metric| results.runs_of(load).any(|run| run.outcome.metrics.contains_key(metric));
+        for metric in metrics.iter().filter(is_measured) {
             let cells = servers.iter().map(|server| figure(results, load, *server, *metric).map(cell));
             out += &row(&format!("{title}: {}", metric.label()), cells);
         }
@@ -117,18 +117,17 @@ mod tests {
     fn saved_rounds_become_medians_ranges_and_ratios() {
         let results: Results = serde_json::from_str(&serde_json::to_string(&Results::example()).unwrap()).unwrap();
         let expected = [
-            "| `SYNC_FLUSH`, 1,000/s: CPU µs per message | 1,000 | 100 (90–130) |",
-            "| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | 1.0 (0.90–1.3) |",
-            "| `SYNC_FLUSH`, 1,000/s: end-to-end p99, ms | 20 | 2.0 (1.8–2.6) |",
+            "| `SYNC_FLUSH`, 1,000/s: CPU µs per message | 1,000 | | 100 (90–130) |",
+            "| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | | 1.0 (0.90–1.3) |",
+            "| `SYNC_FLUSH`, 1,000/s: end-to-end p99, ms | 20 | | 2.0 (1.8–2.6) |",
+            "| three replicas, 9,000/s: CPU µs per message | | 50 | |",
+            "| three replicas, 9,000/s: send p99, ms | | 0.50 | |",
+            "| three replicas, 9,000/s: end-to-end p99, ms | | 1.0 | |",
             "",
-            &format!("| load | {} |", Contender::Kafka.label()),
-            "| --- | ---: |",
-            "| three replicas, highest rate with a p99 under 20 ms: messages/s | 9,000 |",
-            "",
-            "! round 1, highest-rate, kafka: not level",
+            "! round 1, replicas, kafka: not level",
         ];
         assert_eq!(Vec::from_iter(summary(&results).lines().skip(5)), expected);
-        let details = details(&results);
+        let details = details(&results, &results.loads());
         assert!(details.contains("| CPU µs per message | 1,000 | 100 (90–130) | 10.00 |\n"), "{details}");
         assert!(details.ends_with("kafka: not level\n"), "{details}");
         assert!(headline(&results).unwrap().ends_with("| `SYNC_FLUSH`, 1,000/s: send p99, ms | 10 | 1.0 |\n"));

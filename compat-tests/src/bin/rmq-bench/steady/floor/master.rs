@@ -19,7 +19,6 @@ use crate::steady::loads::{QUEUES_PER_TOPIC, TOPIC};
 const READ_BYTES: usize = 1 << 20;
 /// A consumer with more lag than this in a queue misses messages.
 const RETAINED_RECORDS: usize = 4096;
-const PULL_MESSAGES: usize = 32;
 
 pub(super) fn serve(listener: &TcpListener, mut log: RingLog) -> Result<(), Error> {
     let mut topic = MemoryTopic { address: listener.local_addr()?, queues: Default::default(), batch: Vec::new() };
@@ -86,6 +85,7 @@ struct WaitingPull {
     opaque: i32,
     queue: usize,
     offset: usize,
+    max_messages: u16,
 }
 
 impl Session {
@@ -97,7 +97,8 @@ impl Session {
             RequestCode::SEND_MESSAGE_V2 => return topic.append(queue("e")?, request, &mut self.output),
             RequestCode::PULL_MESSAGE => {
                 let (queue, offset) = (queue("queueId")?, text("queueOffset")?.parse().ok()?);
-                self.pulls.push(WaitingPull { opaque: request.opaque, queue, offset });
+                let max_messages = text("maxMsgNums")?.parse().ok()?;
+                self.pulls.push(WaitingPull { opaque: request.opaque, queue, offset, max_messages });
                 return Some(());
             }
             RequestCode::GET_ROUTEINFO_BY_TOPIC if text("topic") == Some(TOPIC) => Reply::ok().body(topic.route()),
@@ -190,7 +191,7 @@ impl MemoryQueue {
     fn respond(&self, pull: &WaitingPull, output: &mut Vec<u8>) {
         let oldest = self.end - self.records.len();
         let first = pull.offset.max(oldest);
-        let next = self.end.min(first + PULL_MESSAGES);
+        let next = self.end.min(first + usize::from(pull.max_messages));
         let header =
             PullMessageResponse { next_begin_offset: next as i64, max_offset: self.end as i64, ..Default::default() };
         reply::encode(output, SerializeType::Json, pull.opaque, ResponseCode::SUCCESS.0, None, &header, |body| {

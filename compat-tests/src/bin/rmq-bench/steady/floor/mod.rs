@@ -10,7 +10,6 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::Command;
 
-use compat_tests::harness::disk::Disk;
 use compat_tests::harness::ports;
 use compat_tests::harness::process::Process;
 use structopt::StructOpt;
@@ -46,25 +45,25 @@ pub(crate) fn run(options: &Options) -> Result<(), Error> {
     if options.replica { Ok(log.follow(&listener.accept()?.0)?) } else { master::serve(&listener, log) }
 }
 
-pub(super) struct FloorNode {
+pub(crate) struct FloorNode {
     pub(super) process: Process,
     pub(super) address: SocketAddr,
 }
 
 impl FloorNode {
-    /// Starts a node on each disk. The first is the master.
-    pub(super) fn start_group(durability: Durability, disks: &[Disk]) -> Result<Vec<FloorNode>, Error> {
+    /// Starts a node in each directory. The first is the master.
+    pub(super) fn start_group(durability: Durability, homes: &[PathBuf]) -> Result<Vec<FloorNode>, Error> {
         let mut nodes: Vec<FloorNode> = Vec::new();
-        for (number, disk) in disks.iter().enumerate().rev() {
+        for (number, home) in homes.iter().enumerate().rev() {
             let port = ports::broker_port();
             let mut command = Command::new(std::env::current_exe()?);
-            command.args(["floor", &port.to_string()]).arg(disk.path().join("ring"));
+            command.args(["floor", &port.to_string()]).arg(home.join("ring"));
             command.args((durability != Durability::AsyncFlush).then_some("--sync"));
             match number {
                 0 => command.args(nodes.iter().map(|node| format!("--replicate-to={}", node.address.port()))),
                 _ => command.arg("--replica"),
             };
-            let mut process = Process::start("the floor", command, &disk.path().join("server.log"));
+            let mut process = Process::start("the floor", command, &home.join("server.log"));
             process.wait_for_output(READY_LINE);
             nodes.insert(0, FloorNode { process, address: (Ipv4Addr::LOCALHOST, port).into() });
         }
