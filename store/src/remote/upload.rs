@@ -11,8 +11,13 @@ use crate::lmq::{self, QUEUE_ID};
 use crate::read::Source;
 use crate::read_error::ReadError;
 use crate::record::{RecordView, sys_flag};
+use crate::segment::prefetch;
 use crate::store::Store;
+use crate::types::RecordSlice;
 use crate::unit::Entry;
+
+/// A scan prefetches this far ahead, because the processor's own prefetch ends with each page.
+const PREFETCH_DISTANCE_BYTES: u64 = 4096;
 
 /// A verified record of the local log.
 pub struct ScannedRecord<'a> {
@@ -96,12 +101,24 @@ impl Store {
         let levels = &DelayLevels::parse(&config.message_delay_level);
         let has_light_queues = config.enable_lmq && config.enable_multi_dispatch;
         let missing = source.missing();
-        let scanned = source.log.scan(range, source.log.checksums(), |_, view| {
+        let mut prefetch = self.log_prefetcher();
+        let scanned = source.log.scan(range, source.log.checksums(), |offset, view| {
+            prefetch(offset + PREFETCH_DISTANCE_BYTES, view.size());
             visit(&ScannedRecord { view: *view, keys: Keys::of(view), source, levels, has_light_queues })
         });
         match scanned.corrupt_bytes > 0 && source.log.corruption.has_pending_range() {
             true => Err(missing.into()),
             false => Ok(scanned),
+        }
+    }
+
+    /// Returns a function that starts to load the log's bytes with an offset and a length into the processor's cache.
+    #[doc(hidden)]
+    pub fn log_prefetcher(&self) -> impl FnMut(u64, usize) {
+        let mut file = None::<RecordSlice>;
+        move |offset, len| match file.as_ref().and_then(|file| file.look(offset, len)) {
+            Some(bytes) => prefetch(bytes),
+            None => file = self.log().slice(offset, len).inspect(|bytes| prefetch(bytes)),
         }
     }
 }

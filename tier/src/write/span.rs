@@ -22,6 +22,8 @@ const MAX_BLOCK_BYTES: usize = 64 << 10;
 const MIN_BLOCK_BYTES: usize = 32 << 10;
 /// A span is split into objects of at least this size, which are uploaded in parallel.
 const MIN_OBJECT_BYTES: u64 = 64 << 20;
+/// The records of a queue are scattered over the log, so this many are prefetched before their copy.
+const PREFETCHED_RECORDS: usize = 16;
 /// The memory for the index, while it is built and in the object.
 const RECORD_OVERHEAD_BYTES: usize = 48;
 const ENTRY_OVERHEAD_BYTES: usize = 96;
@@ -42,13 +44,17 @@ struct Collected {
     memory: usize,
 }
 
+#[derive(Default)]
 struct CollectedQueue {
     topic: String,
     id: i32,
     /// The numbers of the records that name this queue.
     records: Vec<u32>,
+    record_bytes: u64,
     /// The queue's messages, with the numbers of their records. A light queue has those of other queues.
     entries: Vec<(Entry, u32)>,
+    /// The offset after the last entry. With many queues that entry has left the processor's cache.
+    end: Option<i64>,
 }
 
 struct CollectedRecord {
@@ -87,7 +93,7 @@ pub(crate) fn build(
 
     let mut index = IndexWriter::default();
     // Rounded up, so that the next span of about this size fits as well.
-    let bytes = collected.records.iter().map(|record| record.size).sum::<usize>();
+    let bytes = collected.queues.iter().map(|queue| queue.record_bytes as usize).sum::<usize>();
     buffer.clear();
     if !buffer.try_reclaim(bytes) {
         *buffer = BytesMut::with_capacity(bytes.next_power_of_two().min(memory).max(bytes));
@@ -128,9 +134,9 @@ impl Collected {
 
         let queue = self.queue(view.topic_bytes(), view.queue_id());
         queue.records.push(number);
+        queue.record_bytes += view.size() as u64;
         let Some(entry) = record.entry() else { return };
-        let continues = queue.entries.last().is_some_and(|(last, _)| last.next_offset() == entry.offset);
-        if continues || !record.is_misplaced(entry) {
+        if queue.end == Some(entry.offset) || !record.is_misplaced(entry) {
             queue.add(entry, number);
             self.memory += ENTRY_OVERHEAD_BYTES;
         }
@@ -147,7 +153,7 @@ impl Collected {
                 self.topics.entry(topic.into()).or_default().insert(id, self.queues.len() as u32);
                 let topic = String::from_utf8_lossy(topic).into_owned();
                 self.memory += QUEUE_OVERHEAD_BYTES + 3 * topic.len();
-                self.queues.push(CollectedQueue { topic, id, records: Vec::new(), entries: Vec::new() });
+                self.queues.push(CollectedQueue { topic, id, ..CollectedQueue::default() });
                 self.queues.len() - 1
             }
         };
@@ -170,16 +176,19 @@ impl Collected {
         queues.sort_by_key(|(class, _)| *class);
 
         let mut data = DataWriter { objects: Vec::new(), block, index };
-        let mut file = None::<store::RecordSlice>;
+        let (mut file, mut prefetch) = (None::<store::RecordSlice>, store.log_prefetcher());
         for class in queues.chunk_by(|left, right| left.0 == right.0) {
-            let size = |number: &u32| self.records[*number as usize].size as u64;
-            let mut rest: u64 = class.iter().flat_map(|(_, queue)| &queue.records).map(size).sum();
+            let mut rest: u64 = class.iter().map(|(_, queue)| queue.record_bytes).sum();
             data.begin_object();
             for (_, queue) in class {
                 if data.block.len() >= MIN_BLOCK_BYTES {
                     data.end_block();
                 }
-                for number in &queue.records {
+                for (at, number) in queue.records.iter().enumerate() {
+                    if at % PREFETCHED_RECORDS == 0 {
+                        let next = queue.records[at..].iter().take(PREFETCHED_RECORDS);
+                        next.map(|it| &self.records[*it as usize]).for_each(|it| prefetch(it.offset, it.size));
+                    }
                     let record = &mut self.records[*number as usize];
                     let near = file.as_ref().and_then(|file| file.look(record.offset, record.size));
                     record.location = match near {
@@ -250,12 +259,13 @@ fn part(entries: &[(Entry, u32)], page: usize, rows: Range<usize>) -> Part {
 
 impl CollectedQueue {
     fn add(&mut self, entry: Entry, record: u32) {
-        match self.entries.last() {
+        match self.end {
             // As in the local queue, the first record with an offset counts, unless the queue was created again.
-            Some((last, _)) if entry.offset < last.next_offset() && entry.offset > 0 => return,
+            Some(end) if entry.offset < end && entry.offset > 0 => return,
             Some(_) if entry.offset == 0 => self.entries.clear(),
             _ => {}
         }
+        self.end = Some(entry.next_offset());
         self.entries.push((entry, record));
     }
 }
