@@ -1,5 +1,6 @@
 //! `doctor`, `top` and `startMonitoring`, with every cause of consumer lag.
 
+mod bug_report;
 mod cluster;
 mod fixture;
 

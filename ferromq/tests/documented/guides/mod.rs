@@ -2,6 +2,7 @@
 //! `docs/internals/writing-the-manual.md#tested-commands` has the rules.
 
 mod blocks;
+mod bug_report;
 mod develop;
 mod disaster;
 mod machine;
@@ -99,6 +100,9 @@ fn the_guides_lead_to_a_production_cluster() {
     let mut network = Network::new();
     for page in CLUSTER_GUIDES {
         follow(&mut network, page);
+        if page == "secure-cluster.md" {
+            bug_report::assert_has_no_secret(&mut network);
+        }
     }
 }
 

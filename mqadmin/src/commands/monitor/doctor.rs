@@ -17,7 +17,7 @@ use admin::text::one_line;
 use admin::{Error, time};
 use serde::Serialize;
 
-use super::{Sampler, or_unknown};
+use super::{Sampler, bug_report, or_unknown};
 use crate::{Command, Context, Failure, Opt, Out, output};
 
 pub(super) const DOCTOR: Command =
@@ -34,14 +34,17 @@ pub(super) const DOCTOR: Command =
             Opt::added_flag("production", "also reports each item of the production checklist that a broker misses"),
             Opt::added("min-open-files", "with --production, the open file limit that brokers need; default: 65536"),
             Opt::added_flag("migration", "instead assesses a Java cluster for a migration to FerroMQ"),
+            Opt::added("report", "also writes versions, settings, findings and metrics to this new file, for a bug report"),
         ])
         .at_most_one_of(&["g", "t", "production", "migration"])
+        .at_most_one_of(&["report", "migration"])
         .details(
             "Healthy means that producers can send, every subscription gets its messages, and the servers agree.\n\
              If a group lags or retries, doctor follows its offsets for 10 seconds.\n\
              --production checks flush, acknowledgements, replicas, authentication, TLS, open server ports, \
              the store's file system, retention against disk size, and the open file limit. It needs Get on the cluster.\n\
              --migration only reads, and needs an admin account. A cluster with a blocker counts as unhealthy.\n\
+             --report writes JSON without passwords, keys or message bodies. Broker settings need Get on the cluster.\n\
              Exit code: 0 healthy, 3 unhealthy, 1 if not everything could be checked.",
         );
 
@@ -103,6 +106,9 @@ async fn doctor(context: &Context) -> Result<(), Failure> {
         let missing = check.missing(&snapshot);
         let is_healthy = report.status == Status::Healthy && missing.is_none();
         if !is_measuring && (is_healthy || start.elapsed() >= wait) {
+            if let Some(path) = context.get("report") {
+                bug_report::write(context, path.as_ref(), &snapshot, &report).await?;
+            }
             return match missing {
                 Some(error) => Err(error.into()),
                 None => conclude(context, &check, &report),

@@ -1,5 +1,6 @@
 //! Commands that watch the health of a cluster.
 
+mod bug_report;
 mod compare;
 mod doctor;
 mod migration;
