@@ -22,6 +22,8 @@ pub(crate) const CONTAINER_TOOLS: [Program; 7] = [HELM, ETCD, KUBE_APISERVER, KU
 pub(crate) const SEAWEEDFS: Program = Program { name: "weed", package: "seaweedfs" };
 pub(crate) const MINIO: Program = Program { name: "minio", package: "minio-server" };
 pub(crate) const NEXTEST: Program = Program { name: "cargo-nextest", package: "cargo-nextest" };
+pub(crate) const ACTIONLINT: Program = Program { name: "actionlint", package: "actionlint" };
+pub(crate) const CARGO_DENY: Program = Program { name: "cargo-deny", package: "cargo-deny" };
 /// Reads the profiles of the LLVM version that `rust-toolchain.toml` implies. Debian's package is `llvm-22`.
 pub(crate) const LLVM_PROFDATA: Program = Program { name: "llvm-profdata-22", package: "llvm-tools-22" };
 
@@ -66,7 +68,8 @@ pub(crate) fn install(package: &str, prefix: &Path) -> Result<(), String> {
 /// Returns the PATH with the installed programs at its end.
 pub(crate) fn path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
-    for program in CONTAINER_TOOLS.into_iter().chain([SEAWEEDFS, MINIO, NEXTEST, LLVM_PROFDATA]) {
+    for program in CONTAINER_TOOLS.into_iter().chain([SEAWEEDFS, MINIO, NEXTEST, ACTIONLINT, CARGO_DENY, LLVM_PROFDATA])
+    {
         path.push(":");
         path.push(program.prefix().join("bin"));
     }

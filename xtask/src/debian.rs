@@ -1,5 +1,7 @@
 //! Unpacks Debian's packages into `target/`. Installing them would start and enable their services.
+//! This module also downloads source packages.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,6 +17,25 @@ pub(crate) struct Unpacker {
 /// Whether this system has Debian's package manager.
 pub(crate) fn has_apt() -> bool {
     output(Command::new("apt-get").arg("--version")).is_ok()
+}
+
+/// Downloads source packages, given as `NAME=VERSION`, from the repositories of the system's binary packages.
+pub(crate) fn download_sources(packages: &BTreeSet<String>, destination: &Path) -> Result<(), String> {
+    let unpacker = Unpacker::new("sources")?;
+    // Most systems have no `deb-src` entries. A third party's repository may have no sources.
+    let format = "deb-src $(REPO_URI) $(RELEASE) $(COMPONENT)";
+    let entries = output(unpacker.apt().args(["indextargets", "--format", format, "Origin: Debian"]))?;
+    let entries = BTreeSet::from_iter(entries.split_inclusive('\n').filter(|line| line.starts_with("deb-src ")));
+    if entries.is_empty() {
+        return Err("apt has no repository of Debian; build the image of a release on Debian".to_owned());
+    }
+    let list = unpacker.downloads.join("sources.list");
+    fs::write(&list, String::from_iter(entries)).map_err(failed(&list))?;
+    let options =
+        [format!("-oDir::Etc::SourceList={}", list.display()), "-oDir::Etc::SourceParts=/dev/null".to_owned()];
+    run(unpacker.apt().args(&options).arg("update"))?;
+    let download = ["source", "--download-only", "--only-source"];
+    run(unpacker.apt().args(&options).args(download).args(packages).current_dir(destination))
 }
 
 impl Unpacker {

@@ -33,6 +33,7 @@ mod steps;
 mod stress;
 mod task;
 mod times;
+mod workflows;
 
 use std::process::ExitCode;
 
@@ -68,6 +69,15 @@ cargo xtask TASK
   packages [--no-pgo | --binary PATH] [--only ARTIFACT,...] [FILTER]
                    runs dist, then installs and tests the artifacts; without FILTER it also runs the compatibility
                    and crash tests against their program. Needs root, and installs its tools
+  sources          adds the sources of the image's Debian packages to target/artifacts/, after dist or packages
+  publish check TAG REGISTRY
+                   checks a release's tag, its changelog and the name of its registry; uploads nothing
+  publish github OWNER/NAME DIR...
+                   creates a release on GitHub; each DIR has the artifacts of one architecture
+  publish registry REGISTRY DIR...
+                   pushes the multi-architecture image and the chart; reads REGISTRY_USER and REGISTRY_PASSWORD
+  advisories [ARG...]
+                   downloads the RustSec database, and checks the dependencies; ARG goes to cargo deny check
   platforms [CHECK...]
                    checks the code for macOS, and runs aarch64 Linux under QEMU; CHECK is macos, aarch64 or fallbacks
 
@@ -90,6 +100,9 @@ fn main() -> ExitCode {
         Some("soak") => Ok(task::program("rmq-soak", &rest)),
         Some("dist") => dist::build(&rest),
         Some("packages") => dist::check(&rest),
+        Some("sources") => dist::add_sources(&rest),
+        Some("publish") => dist::publish(&rest),
+        Some("advisories") => advisories(&rest),
         Some("platforms") => platforms::check(&rest),
         Some("fuzz") => Ok(task::fuzz(&rest)),
         Some("simulate") => Ok(task::simulate(&rest)),
@@ -152,6 +165,12 @@ fn test(arguments: Vec<String>) -> Result<bool, String> {
         }
     }
     Ok(task::run_all(&steps, level, &[], &variables))
+}
+
+/// This check is no step of `test`, because its result can change without a commit.
+fn advisories(arguments: &[String]) -> Result<bool, String> {
+    let mut deny = conda::CARGO_DENY.provide()?;
+    cargo::run(deny.args(["--locked", "check", "advisories"]).args(arguments).current_dir(cargo::root())).map(|()| true)
 }
 
 fn record_api(arguments: &[String]) -> Result<bool, String> {

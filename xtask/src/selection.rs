@@ -41,6 +41,8 @@ const TESTS_BY_PATH: &[(&str, &[&[&str]])] = &[
     ("README.md", &[&["documented"]]),
     ("CHANGELOG.md", &[]),
     ("CONTRIBUTING.md", &[]),
+    ("SECURITY.md", &[]),
+    (".github/", &[]),
     ("packaging/", &[]),
     ("xtask/", &[]),
 ];

@@ -9,7 +9,7 @@ use crate::level::Level;
 use crate::selection::{Selection, Speed};
 use crate::{
     browser, child, conda, docs, file_systems, go, java, licences, load_balancers, namespaces, nextest, node,
-    preparation, prometheus, python, shell, skips, slow, times,
+    preparation, prometheus, python, shell, skips, slow, times, workflows,
 };
 
 /// The test program with the compatibility tests. The step `compat` runs it, `unit` runs all others.
@@ -55,6 +55,8 @@ pub(crate) const STEPS: &[Step] =
         step("licences", "every dependency's licence is in deny.toml", check_licences),
         step("shell", "ShellCheck on all shell scripts; installs it if need be", shell::check)
             .with_tools(|| shell::TOOLS.provide()),
+        step("workflows", "actionlint on the workflows of GitHub Actions; installs it if need be", workflows::check)
+            .with_tools(workflows::install),
         step("clippy", "clippy reports no warnings", clippy),
         step("docs", "rustdoc reports no warnings", docs::check),
         step("binaries", "builds the programs that the next steps run", binaries),
@@ -96,7 +98,7 @@ pub(crate) const STEPS: &[Step] =
 /// The steps that need only CPU time, in the order in which they run beside the others: first those that `compat` needs.
 /// Clippy and rustdoc are not among them: they share the build's macros and build scripts, and therefore cargo's lock.
 pub(crate) const BACKGROUND: &[&str] =
-    &["java", "go", "python", "node", "browser", "prometheus", "shell", "api", "simulation", "fuzz"];
+    &["java", "go", "python", "node", "browser", "prometheus", "shell", "workflows", "api", "simulation", "fuzz"];
 
 /// Returns the named steps and those that they need, in order; all steps of the level for an empty list.
 pub(crate) fn choose(names: &[impl AsRef<str>], level: Level) -> Result<Vec<&'static Step>, String> {

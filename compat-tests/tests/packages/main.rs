@@ -13,6 +13,7 @@ mod engine;
 mod host;
 mod image;
 mod json;
+mod publish;
 mod swap;
 mod tarball;
 mod traffic;

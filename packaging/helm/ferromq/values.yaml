@@ -6,7 +6,7 @@
 mode: single
 
 image:
-  # No image is published: build it, and push it to your registry.
+  # If this name has no registry, build the image, push it to your registry, and set its name here.
   repository: ferromq
   # The chart's appVersion if empty.
   tag: ""

@@ -12,9 +12,18 @@ use crate::{conda, java, python, skips};
 
 /// Has the schemas of Kubernetes, so that manifests can be validated without a cluster.
 const VALIDATOR: &str = "kubernetes-validate==1.37.0";
-/// Debian's packages for `compat-tests/tests/packages/engine.sh`. They are unpacked, so the machine gets no service.
-const ENGINE_PACKAGES: [&str; 7] =
-    ["conntrack", "containerd", "containernetworking-plugins", "docker.io", "iptables", "runc", "tini"];
+/// Debian's packages for `compat-tests/tests/packages/engine.sh`, and a registry. They are unpacked, so
+/// the machine gets no service.
+const ENGINE_PACKAGES: [&str; 8] = [
+    "conntrack",
+    "containerd",
+    "containernetworking-plugins",
+    "docker-registry",
+    "docker.io",
+    "iptables",
+    "runc",
+    "tini",
+];
 
 const TOOLS: Tools = Tools {
     need: "The tests of the packages need tools for containers, namespaces, Debian packages and systemd units",

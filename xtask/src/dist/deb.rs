@@ -34,6 +34,16 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "usr/share/zsh/vendor-completions/_mqadmin"),
 ];
 
+/// Returns the name that dpkg-deb gives to the package for one of Debian's architectures.
+pub(super) fn file_name(architecture: &str) -> String {
+    format!("ferromq_{}_{architecture}.deb", version())
+}
+
+/// For dpkg only a tilde sorts a pre-release before its release.
+fn version() -> String {
+    VERSION.replace('-', "~")
+}
+
 pub(super) fn build(dist: &Dist) -> Result<(), String> {
     TOOLS.provide()?;
     let (sources, work) = (root().join("packaging/deb"), dist.staging.join("deb"));
@@ -88,8 +98,7 @@ fn write_control(sources: &Path, work: &Path, package: &Path) -> Result<(), Stri
     files::write(&directory.join("conffiles"), CONFFILES.map(|(_, name)| format!("/etc/ferromq/{name}\n")).concat())?;
     let architecture = output(Command::new("dpkg").arg("--print-architecture"))?;
     let control = files::read(&directory.join("control"))?
-        // For dpkg only a tilde sorts a pre-release before its release.
-        .replace("${Version}", &VERSION.replace('-', "~"))
+        .replace("${Version}", &version())
         .replace("${Architecture}", architecture.trim())
         .replace("${Installed-Size}", &kibibytes.to_string())
         .replace("${shlibs:Depends}", &library_dependencies(work, &package.join("usr/bin/ferromq"))?);

@@ -58,6 +58,14 @@ pub(super) fn normalize(tree: &Path, epoch: u64) -> Result<(), String> {
     output(Command::new("find").arg(tree).args(["-exec", "touch", "-h", "-d", &time, "{}", "+"])).map(drop)
 }
 
+/// Packs the contents of a directory into a tar file. The same contents give the same bytes.
+pub(super) fn archive(directory: &Path, file: &Path, epoch: u64) -> Result<(), String> {
+    normalize(directory, epoch)?;
+    let mut tar = Command::new("tar");
+    tar.args(["--create", "--format=ustar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--file"]);
+    output(tar.arg(file).args(names(directory)?).env_remove("TAR_OPTIONS").current_dir(directory)).map(drop)
+}
+
 fn create_parent(path: &Path) -> Result<(), String> {
     path.parent().map_or(Ok(()), |parent| fs::create_dir_all(parent).map_err(failed(parent)))
 }

@@ -4,14 +4,14 @@
 //! layout with Docker's `manifest.json` added, so both kinds of tools load it.
 
 use std::env::consts::ARCH;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::{Dist, VERSION, files};
 use crate::cargo::{output, root, run};
 use crate::packages::{Tools, not_on_path};
 
-const TOOLS: Tools = Tools {
+pub(super) const TOOLS: Tools = Tools {
     need: "The image needs buildah, and Debian's busybox, netcat, procps, tini, time zones and CA certificates",
     advice: "On other systems, build packaging/container/Dockerfile, and leave out the image with --only.",
     missing,
@@ -28,6 +28,22 @@ fn missing() -> Vec<&'static str> {
     missing
 }
 
+pub(super) fn file_name(architecture: &str) -> String {
+    format!("ferromq-{VERSION}-image-{architecture}.tar")
+}
+
+/// Returns the directory in which the staged image has dpkg's record of each of its packages.
+pub(super) fn package_records(dist: &Dist) -> PathBuf {
+    dist.staging.join("image/build/rootfs/system/var/lib/dpkg/status.d")
+}
+
+/// Returns a command of buildah that keeps its images in `work`.
+pub(super) fn buildah(work: &Path) -> Command {
+    let mut buildah = Command::new("buildah");
+    buildah.args(["--storage-driver=vfs", "--root=storage", "--runroot=run"]).current_dir(work);
+    buildah
+}
+
 pub(super) fn build(dist: &Dist) -> Result<(), String> {
     TOOLS.provide()?;
     let (source, work) = (root().join("packaging/container"), dist.staging.join("image"));
@@ -40,28 +56,17 @@ pub(super) fn build(dist: &Dist) -> Result<(), String> {
 
     // The name that Docker and Podman show as `ferromq:VERSION`, and find under it.
     let name = format!("docker.io/library/ferromq:{VERSION}");
-    let buildah = || {
-        let mut buildah = Command::new("buildah");
-        buildah.args(["--storage-driver=vfs", "--root=storage", "--runroot=run"]).current_dir(&work);
-        buildah
-    };
-    let built = run(buildah()
+    let built = run(buildah(&work)
         .args(["build", "--quiet", "--isolation=chroot", "--pull-never", "--identity-label=false", "--target=image"])
         .args(["--build-context=build=build", &format!("--timestamp={}", dist.epoch), "--tag", &name])
         .arg(&source))
-    .and_then(|()| run(buildah().args(["push", "--quiet", &name, &format!("oci:layout:{name}")])));
+    .and_then(|()| run(buildah(&work).args(["push", "--quiet", &name, &format!("oci:layout:{name}")])));
     // Without root, the stored files belong to subordinate uids, and only buildah can delete them.
-    output(buildah().args(["rmi", "--all", "--force"]))?;
+    output(buildah(&work).args(["rmi", "--all", "--force"]))?;
     built?;
 
     files::write(&layout.join("manifest.json"), docker_manifest(&layout)?)?;
-    files::normalize(&layout, dist.epoch)?;
-    run(Command::new("tar")
-        .args(["--create", "--format=ustar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--file"])
-        .arg(dist.artifacts.join(format!("ferromq-{VERSION}-image-{ARCH}.tar")))
-        .args(files::names(&layout)?)
-        .env_remove("TAR_OPTIONS")
-        .current_dir(&layout))
+    files::archive(&layout, &dist.artifacts.join(file_name(ARCH)), dist.epoch)
 }
 
 /// Describes the only image of an OCI layout for `docker load`.

@@ -10,6 +10,9 @@ mod image;
 mod notices;
 mod options;
 mod pgo;
+mod publish;
+mod registry;
+mod sources;
 mod sysroot;
 mod tarball;
 mod tree;
@@ -20,6 +23,8 @@ use std::process::Command;
 pub(crate) use checks::check;
 use options::{Binary, Options};
 pub(crate) use pgo::compile as compile_with_pgo;
+pub(crate) use publish::publish;
+pub(crate) use sources::add as add_sources;
 
 use crate::cargo::{cargo, output, program, run, target};
 
@@ -64,6 +69,12 @@ pub(crate) fn build(arguments: &[String]) -> Result<bool, String> {
 }
 
 impl Dist {
+    fn new() -> Result<Self, String> {
+        let staging = target().join("staging");
+        let tree = staging.join(format!("ferromq-{VERSION}"));
+        Ok(Self { tree, staging, artifacts: target().join("artifacts"), epoch: epoch()? })
+    }
+
     fn build(options: &Options) -> Result<Self, String> {
         if !cfg!(target_os = "linux") {
             return Err("the artifacts are for Linux, and can be built only there".to_owned());
@@ -73,9 +84,7 @@ impl Dist {
             Binary::ProfileGuided => pgo::compile()?,
             Binary::Given(path) => path.clone(),
         };
-        let staging = target().join("staging");
-        let tree = staging.join(format!("ferromq-{VERSION}"));
-        let dist = Self { tree, staging, artifacts: target().join("artifacts"), epoch: epoch()? };
+        let dist = Self::new()?;
         check_binary(&binary, &dist.staging)?;
         files::recreate(&dist.staging)?;
         files::recreate(&dist.artifacts)?;
@@ -90,15 +99,21 @@ impl Dist {
 
     /// Writes the checksums, and prints the sizes.
     fn finish(&self) -> Result<(), String> {
-        let names = files::names(&self.artifacts)?;
-        let sums = output(Command::new("sha256sum").args(&names).current_dir(&self.artifacts))?;
-        files::write(&self.artifacts.join(CHECKSUMS), sums)?;
+        let names = write_checksums(&self.artifacts)?;
         println!("\n{}:", self.artifacts.display());
         for name in &names {
             print_size(name, &self.artifacts.join(name))?;
         }
         print_size("(the program ferromq, stripped)", &self.tree.join("ferromq/ferromq"))
     }
+}
+
+/// Writes the checksums of the files in a directory, and returns their names.
+fn write_checksums(directory: &Path) -> Result<Vec<String>, String> {
+    let mut names = files::names(directory)?;
+    names.retain(|name| name != CHECKSUMS);
+    files::write(&directory.join(CHECKSUMS), output(Command::new("sha256sum").args(&names).current_dir(directory))?)?;
+    Ok(names)
 }
 
 /// Builds the program in a target directory, and returns its path.
