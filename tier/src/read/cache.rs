@@ -13,6 +13,7 @@ use tokio::sync::{Notify, SetOnce};
 
 use super::failures::Failures;
 use super::java::JavaKey;
+use super::overflow::Overflow;
 use super::permits::Permits;
 use crate::bucket::{Bucket, add};
 use crate::error::{Error, Result};
@@ -56,8 +57,9 @@ struct State {
     downloading: HashMap<Key, Download>,
     /// The memory of `pages` and `unused`.
     bytes: usize,
-    /// The memory of `unused`, and of the downloads that no reader has asked for.
+    /// The memory of `unused`, and of the downloads that will join it.
     read_ahead_bytes: usize,
+    overflow: Overflow<Key>,
     failures: Failures,
 }
 
@@ -70,6 +72,16 @@ struct Download {
     page: Cached,
     /// Tells the request of a page that is read ahead that a reader waits for it.
     demand: Option<Arc<Notify>>,
+    /// Its part of `read_ahead_bytes`. It is 0 for a page that a reader has asked for, and for one of the overflow.
+    protected_bytes: usize,
+}
+
+/// What read-ahead does with the pages beyond its limit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Excess {
+    Skip,
+    /// It downloads those that the [`Overflow`] admits.
+    Overflow,
 }
 
 /// A page that is cached or being downloaded. The download goes on if this is dropped.
@@ -118,6 +130,7 @@ impl Cache {
             downloading: HashMap::new(),
             bytes: 0,
             read_ahead_bytes: 0,
+            overflow: Overflow::new(capacity / READ_AHEAD_DIVISOR),
             failures: Failures::new(),
         };
         let permits = Permits::new(capacity / DOWNLOAD_DIVISOR);
@@ -170,23 +183,31 @@ impl Cache {
         })
     }
 
-    /// Starts the downloads of the first pages that a reader will want, while all read-ahead takes at most `limit` bytes.
-    pub(super) fn read_ahead<T: Page>(self: &Arc<Self>, mut pages: Vec<(ObjectId, Extent)>, limit: usize) {
+    /// Starts the downloads of the first pages that a reader will want, while protected pages take at most `limit` bytes.
+    pub(super) fn read_ahead<T: Page>(
+        self: &Arc<Self>,
+        mut pages: Vec<(ObjectId, Extent)>,
+        limit: usize,
+        excess: Excess,
+    ) {
         let state = &mut *self.state.lock();
         state.expire_unused();
         let mut total = state.read_ahead_bytes;
         pages.retain(|&(object, extent)| {
-            let is_missing = !state.has(Key::Page(object, extent));
-            total += if is_missing { memory_of::<T>(extent) } else { 0 };
-            is_missing && total <= limit
+            let (key, bytes) = (Key::Page(object, extent), memory_of::<T>(extent));
+            let is_missing = !state.has(key);
+            total += if is_missing { bytes } else { 0 };
+            is_missing && (total <= limit || excess == Excess::Overflow && state.overflow.admit(key, bytes).is_some())
         });
         for (object, extents) in requests(&pages) {
             let demand = Arc::new(Notify::new());
             for &extent in &extents {
-                state.downloading.entry(Key::Page(object, extent)).or_insert_with(|| {
+                let key = Key::Page(object, extent);
+                state.downloading.entry(key).or_insert_with(|| {
                     let page = Cached { slot: Slot::default(), bytes: memory_of::<T>(extent) };
-                    state.read_ahead_bytes += page.bytes;
-                    Download { page, demand: Some(demand.clone()) }
+                    let protected_bytes = if state.read_ahead_bytes + page.bytes <= limit { page.bytes } else { 0 };
+                    state.read_ahead_bytes += protected_bytes;
+                    Download { page, demand: Some(demand.clone()), protected_bytes }
                 });
             }
             self.spawn_request::<T>(object, extents, demand);
@@ -201,18 +222,22 @@ impl Cache {
     /// Counts the pages that a reader has asked for.
     pub(super) fn count_used(&self, pages: impl Iterator<Item = (ObjectId, Extent)>) -> usize {
         let state = self.state.lock();
-        let is_used =
-            |key: &Key| state.pages.contains(key) || state.downloading.get(key).is_some_and(|it| it.demand.is_none());
+        let is_used = |key: &Key| {
+            state.pages.contains(key) && !state.overflow.is_unused(key)
+                || state.downloading.get(key).is_some_and(|it| it.demand.is_none())
+        };
         pages.map(|(object, extent)| Key::Page(object, extent)).filter(is_used).count()
     }
 
     fn find_or_start<T>(&self, key: Key, bytes: usize, start: impl FnOnce()) -> Load<T> {
         let (counters, state) = (&self.bucket.counters, &mut *self.state.lock());
-        let found = state.use_page(key);
+        let found = state.use_page(key).inspect(|_| state.overflow.note_hit(&key));
         add(if found.is_some() { &counters.cache_hits } else { &counters.cache_misses }, 1);
         let slot = found.unwrap_or_else(|| {
             let slot = Slot::default();
-            state.downloading.insert(key, Download { page: Cached { slot: slot.clone(), bytes }, demand: None });
+            let page = Cached { slot: slot.clone(), bytes };
+            state.downloading.insert(key, Download { page, demand: None, protected_bytes: 0 });
+            state.overflow.note_miss(&key);
             start();
             slot
         });
@@ -266,7 +291,7 @@ impl Cache {
         if is_loaded {
             state.insert(key, download, self.capacity);
         } else if download.demand.is_some() {
-            state.read_ahead_bytes -= download.page.bytes;
+            state.read_ahead_bytes -= download.protected_bytes;
         } else {
             state.downloading.insert(key, download);
             let cache = self.clone();
@@ -315,18 +340,18 @@ impl State {
         }
         let download = self.downloading.get_mut(&key)?;
         if let Some(demand) = download.demand.take() {
-            self.read_ahead_bytes -= download.page.bytes;
+            self.read_ahead_bytes -= std::mem::take(&mut download.protected_bytes);
             demand.notify_one();
         }
         Some(download.page.slot.clone())
     }
 
-    fn insert(&mut self, key: Key, Download { page, demand }: Download, capacity: usize) {
+    fn insert(&mut self, key: Key, Download { page, protected_bytes, .. }: Download, capacity: usize) {
         self.expire_unused();
         self.bytes += page.bytes;
-        match demand {
-            Some(_) => drop(self.unused.put(key, (page, Instant::now()))),
-            None => drop(self.pages.put(key, page)),
+        match protected_bytes {
+            0 => drop(self.pages.put(key, page)),
+            _ => drop(self.unused.put(key, (page, Instant::now()))),
         }
         // A page that is larger than the cache stays until the next one.
         while self.bytes > capacity
@@ -338,6 +363,7 @@ impl State {
     }
 
     fn expire_unused(&mut self) {
+        self.overflow.expire(READ_AHEAD_LIFETIME);
         while self.unused.peek_lru().is_some_and(|(_, (_, arrival))| arrival.elapsed() >= READ_AHEAD_LIFETIME)
             && let Some((key, (page, _))) = self.unused.pop_lru()
         {

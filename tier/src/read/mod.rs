@@ -6,6 +6,7 @@ mod failures;
 mod fetches;
 mod java;
 mod keys;
+mod overflow;
 mod permits;
 mod read_ahead;
 mod remote_log;

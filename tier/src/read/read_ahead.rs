@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 
-use super::cache::{REQUEST_BYTES, Retries, share_request};
+use super::cache::{Excess, REQUEST_BYTES, Retries, share_request};
 use super::catalog::{Catalog, Loaded, QueueId, Run};
 use super::streams::{self, Access, RUN_OVERHEAD_BYTES, Window};
 use crate::format::{EntryPage, Extent, Location, Node, ObjectId, Part, Records};
@@ -15,6 +15,7 @@ use crate::format::{EntryPage, Extent, Location, Node, ObjectId, Part, Records};
 const MAX_SHORT_RUN_BYTES: usize = 1 << 20;
 /// After this many blocks of other queues, a whole topic is taken to be read.
 const MIN_USED_BLOCKS: usize = 4;
+const MIN_USED_PAGES: usize = 4;
 const NEARBY_BLOCKS: u32 = 16;
 /// Each pull counts the used blocks. Beyond the nearby ones, it looks up only one in this many.
 const SAMPLE_STEP: usize = 10;
@@ -23,19 +24,33 @@ const MAX_NEXT_QUEUES_BYTES: u64 = 12 << 20;
 const MIN_NEXT_QUEUES_ENTRY_PAGES: usize = 16;
 const MAX_NEXT_QUEUES_ENTRY_PAGES: usize = 128;
 
-/// Starts the downloads that follow from a read of a run. `window` is the reader's new window, if one is due.
-pub(super) fn start(catalog: &Catalog, queue: &QueueId, run: &Run, access: Access, mut window: Option<Window>) {
+/// Starts the downloads that follow from a read of a run. `window` is the reader's new window, if one is due, and `share`
+/// is the size up to which a window can grow.
+pub(super) fn start(
+    catalog: &Catalog,
+    queue: &QueueId,
+    run: &Run,
+    access: Access,
+    mut window: Option<Window>,
+    share: usize,
+) {
     let is_run_start = run.entries().len() == run.all_entries().len();
-    let may_read_topic = match &window {
-        None => access == Access::Records && is_run_start && run.follows_other_queue(),
-        Some(window) if window.access == Access::Entries => false,
-        // A window that covers the queue's next run hides more latency than the next queues do.
-        Some(window) => {
-            run.follows_other_queue() || is_run_start && run.is_unsplit() && window.bytes < 2 * streams::cost(run)
+    if window.is_none() && !is_run_start {
+        return;
+    }
+    let needs_records = window.as_ref().map_or(access, |window| window.access) == Access::Records;
+    let reach = window.as_ref().filter(|_| is_run_start).map_or(share, |window| window.bytes);
+    // A window that covers the queue's next run hides more latency than the next queues do.
+    let prefers_next_queues = run.follows_other_queue() || run.is_unsplit() && reach < 2 * streams::cost(run);
+    if prefers_next_queues
+        && needs_records
+        && let Some(numbers) = next_queues(catalog, queue, run)
+    {
+        if is_run_start {
+            start_next_queues(catalog, run, numbers, Excess::Overflow);
+        } else if run.follows_other_queue() {
+            start_next_queues(catalog, run, numbers, Excess::Skip);
         }
-    };
-    if may_read_topic && let Some(numbers) = next_queues(catalog, queue, run) {
-        start_next_queues(catalog, run, numbers);
         // The readers of the previous queues fetch this one's later blocks too, with fewer requests.
         match &mut window {
             Some(window) if run.follows_other_queue() => window.access = Access::Entries,
@@ -43,6 +58,9 @@ pub(super) fn start(catalog: &Catalog, queue: &QueueId, run: &Run, access: Acces
             Some(window) => window.offsets.end = window.offsets.end.min(run.end()),
             None => {}
         }
+    } else if prefers_next_queues && is_run_start && follows_used_pages(catalog, run) {
+        // Pulls that end in the previous span ask for these entries before any block of this span is used.
+        start_entry_pages(catalog, run, MIN_NEXT_QUEUES_ENTRY_PAGES, Excess::Overflow);
     }
     if let Some(window) = window {
         same_queue(catalog, queue, run, window);
@@ -98,20 +116,34 @@ fn next_queues(catalog: &Catalog, queue: &QueueId, run: &Run) -> Option<Range<u3
 }
 
 /// Starts the downloads of [`next_queues`] and of their entries when half of them are missing, so that each request is large.
-fn start_next_queues(catalog: &Catalog, run: &Run, numbers: Range<u32>) {
+fn start_next_queues(catalog: &Catalog, run: &Run, numbers: Range<u32>, excess: Excess) {
     let (cache, header) = (&catalog.cache, &run.span.header);
-    // A wrong guess leaves room for the other readers.
-    let limit = cache.read_ahead_capacity() / 2;
     // The entries reach about twice as far as the blocks.
-    let page_count = (2 * numbers.len() * header.entry_pages.len() / header.blocks.len())
-        .clamp(MIN_NEXT_QUEUES_ENTRY_PAGES, MAX_NEXT_QUEUES_ENTRY_PAGES);
-    let pages = header.entry_pages[run.page_number..].iter().take(page_count).map(|it| (run.span.node.index(), *it));
-    if [1, pages.len() / 2].into_iter().filter_map(|at| pages.clone().nth(at)).any(|page| !cache.has(page)) {
-        cache.read_ahead::<EntryPage>(pages.collect(), limit);
-    }
+    let pages = 2 * numbers.len() * header.entry_pages.len() / header.blocks.len();
+    start_entry_pages(catalog, run, pages.clamp(MIN_NEXT_QUEUES_ENTRY_PAGES, MAX_NEXT_QUEUES_ENTRY_PAGES), excess);
     if blocks(catalog, &run.span, [numbers.start.midpoint(numbers.end)]).any(|middle| !cache.has(middle)) {
-        cache.read_ahead::<Records>(blocks(catalog, &run.span, numbers).collect(), limit);
+        cache.read_ahead::<Records>(blocks(catalog, &run.span, numbers).collect(), next_queues_limit(catalog), excess);
     }
+}
+
+fn start_entry_pages(catalog: &Catalog, run: &Run, count: usize, excess: Excess) {
+    let pages = run.span.header.entry_pages[run.page_number..].iter().take(count);
+    let page = |extent: &Extent| (run.span.node.index(), *extent);
+    if [1, pages.len() / 2].into_iter().filter_map(|at| pages.clone().nth(at)).any(|it| !catalog.cache.has(page(it))) {
+        catalog.cache.read_ahead::<EntryPage>(pages.map(page).collect(), next_queues_limit(catalog), excess);
+    }
+}
+
+/// Whether a run begins a page of entries, and readers have asked for the pages before it.
+fn follows_used_pages(catalog: &Catalog, run: &Run) -> bool {
+    let previous = run.span.header.entry_pages[..run.page_number].iter().rev().take(2 * MIN_USED_PAGES);
+    let previous = previous.map(|extent| (run.span.node.index(), *extent));
+    !run.follows_other_queue() && catalog.cache.count_used(previous) >= MIN_USED_PAGES
+}
+
+/// A wrong guess leaves room for the other readers.
+fn next_queues_limit(catalog: &Catalog) -> usize {
+    catalog.cache.read_ahead_capacity() / 2
 }
 
 fn blocks(
@@ -171,7 +203,8 @@ impl ReadAhead {
         let mut numbers: Vec<_> = wanted.map(|entry| Location::of(entry).block).collect();
         numbers.dedup();
         let blocks = blocks(&self.catalog, span, numbers).take_while(|(_, it)| self.spend(it.len as usize).is_some());
-        self.catalog.cache.read_ahead::<Records>(blocks.collect(), self.catalog.cache.read_ahead_capacity());
+        let cache = &self.catalog.cache;
+        cache.read_ahead::<Records>(blocks.collect(), cache.read_ahead_capacity(), Excess::Skip);
     }
 
     fn spend(&self, bytes: usize) -> Option<usize> {

@@ -226,7 +226,10 @@ impl Entries {
 
     fn read_ahead(&self, access: Access) {
         let Entries { catalog, queue, run, read_ahead_bytes: max_bytes @ 1.., .. } = self else { return };
-        let window = self.streams.lock().advance(queue, run, access, *max_bytes);
-        read_ahead::start(catalog, queue, run, access, window);
+        let (window, share) = {
+            let mut streams = self.streams.lock();
+            (streams.advance(queue, run, access, *max_bytes), streams.share())
+        };
+        read_ahead::start(catalog, queue, run, access, window, share);
     }
 }

@@ -108,6 +108,11 @@ impl Streams {
         Some(Window { offsets, bytes, access: std::mem::replace(&mut stream.access, access) })
     }
 
+    /// Returns the bytes that each reader may read ahead.
+    pub(super) fn share(&self) -> usize {
+        self.capacity / self.active.max(1)
+    }
+
     fn remove_idle(&mut self, now: Instant) {
         if now - self.cleaned_at >= CLEANUP_INTERVAL {
             self.streams.retain(|_, stream| now - stream.read_at < IDLE_TIMEOUT);

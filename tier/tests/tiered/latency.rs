@@ -106,6 +106,18 @@ fn a_topic_is_read_ahead_although_its_queues_share_no_page_of_entries() {
 }
 
 #[test]
+fn a_group_that_goes_round_many_queues_reads_a_whole_span_ahead() {
+    let _clock = own_clock();
+    let (queues, messages, cache_bytes) = (100, 110, 16 << 20);
+    let rig = evicted(queues, messages, cache_bytes, &Latency::low());
+    let before = rig.tier.status().downloaded_bytes;
+    // The first pulls use one of each queue's two blocks. The others exceed the protected quarter of the cache.
+    let replay = replay(&rig, (0..queues).map(|id| (id, 0..32)).collect(), 1, Duration::ZERO);
+    assert!(replay.gets < queues as u64 / 2 && replay.peak_cache_bytes <= cache_bytes);
+    wait_for("all blocks", || rig.tier.status().downloaded_bytes - before > queues as u64 * messages as u64 * 1100);
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_slow_link_wastes_no_download() {
     let _clock = own_clock();
