@@ -3,19 +3,16 @@
 
 use std::any::Any;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::lanes::Admitted;
-use super::reply_to::ReplyTo;
+use super::response_queue::{ResponseQueue, Responses};
 use super::router::{Cx, Outcome};
 use crate::code::ResponseCode;
-use crate::command::Command;
-use crate::frame::{self, Split};
 use crate::header::WriteHeader;
-use crate::reply::{self, Reply};
+use crate::reply::Reply;
 
 /// What a response without a body waits for.
 pub trait Barrier: Any + Send {
@@ -26,6 +23,13 @@ pub trait Barrier: Any + Send {
 
     /// Waits, and returns the code of the responses.
     fn passed(self: Box<Self>) -> Pin<Box<dyn Future<Output = ResponseCode> + Send>>;
+
+    /// Returns whether this barrier is passed after the server's earlier ordered barriers. The server polls only the
+    /// oldest of them, so a timeout must count from the call of [`Barrier::passed`].
+    #[doc(hidden)]
+    fn is_ordered(&self) -> bool {
+        false
+    }
 }
 
 /// The responses of one read that wait for the same barrier.
@@ -33,9 +37,7 @@ pub trait Barrier: Any + Send {
 pub(super) struct PendingResponses {
     /// The mutex is never locked. It keeps [`Cx`] `Sync`, which a barrier need not be.
     barrier: Mutex<Option<Box<dyn Barrier>>>,
-    /// Their frames, with the code SUCCESS.
-    frames: Vec<u8>,
-    requests: Vec<(ReplyTo, Admitted)>,
+    responses: Responses,
 }
 
 impl Cx<'_> {
@@ -45,7 +47,7 @@ impl Cx<'_> {
             return Outcome::Done;
         }
         let to = self.reply_to();
-        let Some((pending, defers)) = &mut self.pending else {
+        let Some((pending, queue, defers)) = &mut self.pending else {
             let (reply, passed) = (Reply::ok().header(header), Box::new(barrier).passed());
             return Outcome::Later(Box::pin(async move { Reply { code: passed.await.0, ..reply } }));
         };
@@ -54,50 +56,35 @@ impl Cx<'_> {
             Some(earlier) if barrier.covers(earlier) => *earlier = barrier,
             _ => {
                 defers.store(true, Ordering::Relaxed);
-                pending.start();
+                pending.start(queue);
                 *pending.barrier.get_mut() = Some(Box::new(barrier));
             }
         }
-        reply::encode(&mut pending.frames, self.serialize, to.opaque, ResponseCode::SUCCESS.0, None, header, |_| {});
-        pending.requests.push((to, Admitted::new(self.conn)));
+        pending.responses.add(to, self.serialize, header);
         Outcome::Parked
     }
 }
 
 impl PendingResponses {
     /// Begins the wait, in a task that the thread which ends the wait can run.
-    pub(super) fn start(&mut self) {
-        let PendingResponses { barrier, frames, requests } = std::mem::take(self);
-        let Some(barrier) = barrier.into_inner() else { return };
-        let passed = barrier.passed();
-        workers::inline::spawn(async move {
-            let code = passed.await;
-            requests.iter().for_each(|(to, _)| to.end_timing(code.0));
-            if let Some((to, _)) = requests.first() {
-                to.conn.0.send(&if code == ResponseCode::SUCCESS { frames } else { with_code(&frames, code) });
+    pub(super) fn start(&mut self, queue: &Arc<ResponseQueue>) {
+        let Some(barrier) = self.barrier.get_mut().take() else { return };
+        let responses = std::mem::take(&mut self.responses);
+        match barrier.is_ordered() {
+            true => queue.push(barrier.passed(), responses),
+            false => {
+                let passed = barrier.passed();
+                workers::inline::spawn(async move { responses.finish(passed.await).send() });
             }
-        });
+        }
     }
-}
-
-#[cold]
-fn with_code(mut frames: &[u8], code: ResponseCode) -> Vec<u8> {
-    let mut out = Vec::new();
-    while let Ok(Split::Frame { total, header, serialize, .. }) = frame::split(frames, usize::MAX)
-        && let Ok(response) = Command::decode(serialize, header, Bytes::new())
-    {
-        let opaque = response.opaque;
-        Reply { code: code.0, ..response.into() }.encode(serialize, opaque, &mut out);
-        frames = &frames[total..];
-    }
-    out
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::sync::Arc;
 
+    use bytes::Bytes;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpStream;
     use tokio::sync::watch;
@@ -105,6 +92,7 @@ mod tests {
 
     use super::*;
     use crate::RequestCode;
+    use crate::command::Command;
     use crate::header::{Empty, FieldSink};
     use crate::server::{Budget, Handler, Lane, Limits, Router, Server, ServerOptions};
     use crate::wire::{FLAG_ONEWAY, SerializeType};
@@ -125,6 +113,10 @@ mod tests {
 
         fn passed(mut self: Box<Gate>) -> Pin<Box<dyn Future<Output = ResponseCode> + Send>> {
             Box::pin(async move { self.is_open.wait_for(|is_open| *is_open).await.map(|_| self.code).unwrap() })
+        }
+
+        fn is_ordered(&self) -> bool {
+            self.code.0 > 10
         }
     }
 
@@ -196,5 +188,43 @@ mod tests {
         assert_eq!(responses(&mut socket, 6).await, [(0, 0), (2, 0), (3, 12), (4, 12), (5, 10), (6, 0)].into());
         running.await.unwrap();
         assert_eq!(socket.read(&mut [0]).await.unwrap(), 0);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn connections_that_share_the_queue_get_only_their_own_responses() {
+        let (open, is_open) = watch::channel(false);
+        let mut router = Router::new();
+        router.on(INLINE, Lane::Inline, Arc::new(Gate { is_open, code: ResponseCode::SUCCESS }));
+        let options = ServerOptions { listen: ([127, 0, 0, 1], 0).into(), ..ServerOptions::default() };
+        let server = Server::bind(options, Arc::new(router)).unwrap();
+        let address = server.local_addr();
+        tokio::spawn(server.run(CancellationToken::new()));
+        for connections in [1, 3, 50] {
+            open.send_replace(false);
+            let waiting_before = open.receiver_count();
+            let mut clients = Vec::new();
+            for number in 0..connections {
+                let codes = BTreeMap::from([11, 12, 13].map(|code| (number * 100 + code, code)));
+                let (mut socket, mut frames) = (TcpStream::connect(address).await.unwrap(), Vec::new());
+                for (&opaque, &code) in &codes {
+                    let request = Command { opaque, ..Command::request(INLINE).body(vec![code as u8]) };
+                    request.encode(SerializeType::Json, &mut frames);
+                }
+                socket.write_all(&frames).await.unwrap();
+                clients.push((socket, codes));
+            }
+            while open.receiver_count() < waiting_before + 3 * clients.len() {
+                tokio::task::yield_now().await;
+            }
+            // A closed connection does not delay the others.
+            clients.drain(..clients.len() / 3);
+            open.send_replace(true);
+            for (mut socket, codes) in clients {
+                assert_eq!(responses(&mut socket, 3).await, codes);
+            }
+            while open.receiver_count() > waiting_before {
+                tokio::task::yield_now().await;
+            }
+        }
     }
 }

@@ -321,7 +321,7 @@ impl Task {
             }
         };
         later.start();
-        pending.start();
+        pending.start(&self.shared.lanes.responses);
         // Before the end of the batch, which may answer many waiting consumers.
         self.conn.0.send(out);
         if let Some(batch_end) = &self.shared.router.batch_end {
@@ -453,7 +453,7 @@ impl Task {
             Lane::Inline => {
                 let timing = Timing::start(entry.meter.as_ref());
                 let mut cx = Cx::new(&self.conn, request, out, timing);
-                cx.pending = Some((pending, &entry.defers));
+                cx.pending = Some((pending, &self.shared.lanes.responses, &entry.defers));
                 match entry.handler.serve(&mut cx) {
                     Outcome::Done | Outcome::Parked => {}
                     Outcome::Reply(reply) => {

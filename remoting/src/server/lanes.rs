@@ -17,6 +17,7 @@ use crate::server::budget::{Budget, Held};
 use crate::server::handle::ConnHandle;
 use crate::server::meter::Timing;
 use crate::server::reply_to::ReplyTo;
+use crate::server::response_queue::ResponseQueue;
 use crate::server::router::{Cx, Entry, Outcome};
 use crate::wire::Request;
 
@@ -30,6 +31,7 @@ pub(crate) const OWN_THREADS: usize = 4;
 pub(crate) struct Lanes {
     threads: Arc<Semaphore>,
     pub(crate) budget: Arc<Budget>,
+    pub(super) responses: Arc<ResponseQueue>,
 }
 
 /// A request that runs outside its connection's task. Dropping it returns its share of the budget.
@@ -57,7 +59,7 @@ impl Drop for Admitted {
 
 impl Lanes {
     pub(crate) fn new(budget: Arc<Budget>) -> Lanes {
-        Lanes { threads: Arc::new(Semaphore::new(THREADS)), budget }
+        Lanes { threads: Arc::new(Semaphore::new(THREADS)), budget, responses: Arc::default() }
     }
 
     /// Waits until no handler runs on a blocking thread. After that none begins.

@@ -19,6 +19,7 @@ pub mod meter;
 mod proxy;
 mod reply_to;
 mod reservation;
+mod response_queue;
 pub mod router;
 mod withheld;
 

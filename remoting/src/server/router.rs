@@ -19,6 +19,7 @@ use crate::server::handle::ConnHandle;
 use crate::server::http2::{Account, Http2Handler, Pipe, Serving};
 use crate::server::meter::{Meter, Timing};
 use crate::server::reply_to::ReplyTo;
+use crate::server::response_queue::ResponseQueue;
 use crate::wire::Request;
 use crate::wire::SerializeType;
 
@@ -98,8 +99,9 @@ pub struct Cx<'s> {
     pub(crate) out: &'s mut Vec<u8>,
     pub(crate) serialize: SerializeType,
     timing: Timing<'s>,
-    /// The waiting responses of this read, and [`Entry::defers`]. `None` if the request is handled on its own.
-    pub(super) pending: Option<(&'s mut PendingResponses, &'s AtomicBool)>,
+    /// The waiting responses of this read and of the server, and [`Entry::defers`]. `None` if the request is handled on
+    /// its own.
+    pub(super) pending: Option<(&'s mut PendingResponses, &'s Arc<ResponseQueue>, &'s AtomicBool)>,
 }
 
 impl<'s> Cx<'s> {
