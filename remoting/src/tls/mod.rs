@@ -14,6 +14,7 @@ mod self_check;
 mod self_made;
 mod session;
 mod settings;
+mod stream;
 mod tunnel;
 mod verifier;
 
@@ -32,6 +33,8 @@ pub use error::TlsError;
 pub use self_check::{EXPIRY_WARNING_PERIOD, certificate_expiries};
 pub(crate) use session::{Progress, Session};
 pub use settings::{ClientCertificate, ClientSettings, Identity, Mode, ServerSettings, Settings};
+#[doc(hidden)]
+pub use stream::STREAM_BUFFER_BYTES;
 
 use configs::{ALPN_HTTP2, Base, Configs};
 use reload::Stamp;

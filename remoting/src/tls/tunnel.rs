@@ -1,5 +1,4 @@
-//! Encrypts connections whose owner works with the plain bytes of a socket, such as replication, which writes mapped
-//! files.
+//! Encrypts connections whose owner needs a socket with plain bytes.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -8,7 +7,6 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::Tls;
 
@@ -23,10 +21,7 @@ impl Tls {
     /// # Errors
     /// The settings have no connecting side, or the handshake fails or takes too long.
     pub async fn connect_tunnel(&self, remote: TcpStream) -> io::Result<TcpStream> {
-        let config = self.current.lock().client.clone().ok_or(io::ErrorKind::Unsupported)?;
-        let name = remote.peer_addr()?.ip().into();
-        let connect = TlsConnector::from(config).connect(name, remote);
-        tunnel(timeout(self.handshake_limit(), connect).await??, WRITE_LIMIT)
+        tunnel(self.connect_stream(remote).await?, WRITE_LIMIT)
     }
 
     /// Performs the handshake with a client. Returns a socket for plain bytes, which a task passes on.
@@ -34,14 +29,7 @@ impl Tls {
     /// # Errors
     /// TLS is disabled, or the handshake fails or takes too long.
     pub async fn accept_tunnel(&self, remote: TcpStream) -> io::Result<TcpStream> {
-        let config = self.current.lock().server.clone().ok_or(io::ErrorKind::Unsupported)?;
-        let accept = TlsAcceptor::from(config).accept(remote);
-        let stream = timeout(self.handshake_limit(), accept).await??;
-        if self.authenticates_peers && stream.get_ref().1.peer_certificates().is_none() {
-            let reason = "the peer has no client certificate, and peerCertificateRequired is true";
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
-        }
-        tunnel(stream, WRITE_LIMIT)
+        tunnel(self.accept_stream(remote).await?, WRITE_LIMIT)
     }
 }
 

@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use store::epochs::Epochs;
 use store::replicate::Sink;
-use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
@@ -24,6 +23,7 @@ use super::divergence::{Apart, Begin};
 use super::flow::Flow;
 use super::follower::{self, Close, Follower};
 use super::handshake::Hello;
+use super::link::Link;
 use super::master_corruption::MasterCorruption;
 use super::prerequisite::Gated;
 use super::reporter::Reporter;
@@ -215,8 +215,8 @@ async fn copy(ha: &Arc<Ha>, master: &str, begin: &mut Begin, corruption: &mut Ma
     let unconfirmed = source.as_ref().is_some_and(Source::has_controllers).then(Unconfirmed::default);
     let format = if controller_mode.is_some() || unconfirmed.is_some() { Format::Epochs } else { Format::Plain };
     let tls = ha.parts.identity.tls.as_deref();
-    let mut stream = match encryption::connect(stream, tls, format, CONNECT_LIMIT, &ha.encrypted).await {
-        Ok(stream) => stream,
+    let mut link = match encryption::connect(stream, tls, format, CONNECT_LIMIT, &ha.encrypted).await {
+        Ok(link) => link,
         Err(error) => return error.into(),
     };
     let sink = ha.parts.store.sink();
@@ -225,7 +225,7 @@ async fn copy(ha: &Arc<Ha>, master: &str, begin: &mut Begin, corruption: &mut Ma
     if let Some(controller_mode) = controller_mode {
         let mut hello = controller_mode.hello(ha.parts.identity.role.id());
         hello.from_last_file &= !matches!(begin, Begin::OldestFile(_));
-        let master = match handshake::exchange(&mut stream, hello, HANDSHAKE_LIMIT).await {
+        let master = match handshake::exchange(&mut link, hello, HANDSHAKE_LIMIT).await {
             Ok(master) => master,
             Err(error) => return error.into(),
         };
@@ -251,7 +251,7 @@ async fn copy(ha: &Arc<Ha>, master: &str, begin: &mut Begin, corruption: &mut Ma
     if let Some((shadow, source)) = ha.shadow().zip(source) {
         (follower, master_end) = (follower.for_shadow(source.log.start), source.log.end);
         if source.has_controllers() {
-            match handshake::exchange(&mut stream, Hello::SHADOW, HANDSHAKE_LIMIT).await {
+            match handshake::exchange(&mut link, Hello::SHADOW, HANDSHAKE_LIMIT).await {
                 Ok(master) => follower = follower.with_epochs(master.epochs),
                 Err(error) => return error.into(),
             }
@@ -264,7 +264,7 @@ async fn copy(ha: &Arc<Ha>, master: &str, begin: &mut Begin, corruption: &mut Ma
     tracing::info!(master, ?begin, from = follower.start(), end = sink.range().end, "connected to the master");
     ha.client.lock().last_read_timestamp = now_millis();
     let mut log = OwnLog { sink, controller_mode, corruption, unconfirmed };
-    let Err(ended) = run(ha, stream, &mut follower, master_end, &mut log).await;
+    let Err(ended) = run(ha, link, &mut follower, master_end, &mut log).await;
     ha.client.lock().transferred_byte_in_second = 0;
     if let (Ended::Close(close), Some(master_log)) = (&ended, ha.master_log.get().and_then(Weak::upgrade)) {
         let prerequisite = ha.prerequisite.get().and_then(Weak::upgrade);
@@ -289,12 +289,11 @@ async fn copy(ha: &Arc<Ha>, master: &str, begin: &mut Begin, corruption: &mut Ma
 /// `master_end`: in controller mode and on a shadow, the end of the master's log at the handshake.
 async fn run(
     ha: &Arc<Ha>,
-    stream: TcpStream,
+    Link { mut reader, writer }: Link,
     follower: &mut Follower,
     master_end: u64,
     log: &mut OwnLog<'_>,
 ) -> Result<std::convert::Infallible, Ended> {
-    let (mut reader, writer) = stream.into_split();
     let reporter = Reporter::start(ha, writer, master_end);
     let mut buffer = vec![0; READ_SIZE];
     let mut flow = Flow::default();

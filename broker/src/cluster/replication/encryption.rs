@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::link::Link;
 use super::wire::{Format, Packet};
 
 /// The masters that have taken TLS since the start.
@@ -38,11 +39,11 @@ pub(super) async fn accept(
     tls: Option<&Tls>,
     format: Format,
     limit: Duration,
-) -> io::Result<TcpStream> {
-    let Some(tls) = tls.filter(|tls| tls.accepts()) else { return Ok(stream) };
+) -> io::Result<Link> {
+    let Some(tls) = tls.filter(|tls| tls.accepts()) else { return Ok(Link::plain(stream)) };
     if timeout(limit, asks_for_tls(&mut stream, &question(format))).await?? {
         stream.write_all(&[YES]).await?;
-        return tls.accept_tunnel(stream).await;
+        return tls.accept_stream(stream).await.map(Link::encrypted);
     }
     if tls.requires_certificates() {
         return refused("the slave uses no TLS, and tls.server.need.client.auth=require asks for its certificate");
@@ -50,7 +51,7 @@ pub(super) async fn accept(
     if tls.authenticates_peers() {
         return refused("the slave uses no TLS, and peerCertificateRequired is true");
     }
-    Ok(stream)
+    Ok(Link::plain(stream))
 }
 
 /// Whether the slave begins with the question. Other bytes stay in the stream.
@@ -81,14 +82,14 @@ pub(super) async fn connect(
     format: Format,
     limit: Duration,
     encrypted: &Encrypted,
-) -> io::Result<TcpStream> {
-    let Some(tls) = tls.filter(|tls| tls.connects()) else { return Ok(stream) };
+) -> io::Result<Link> {
+    let Some(tls) = tls.filter(|tls| tls.connects()) else { return Ok(Link::plain(stream)) };
     let master = stream.peer_addr()?;
     stream.write_all(&question(format)).await?;
     match timeout(limit, stream.read_u8()).await {
         Ok(Ok(YES)) => {
             encrypted.lock().insert(master);
-            tls.connect_tunnel(stream).await
+            tls.connect_stream(stream).await.map(Link::encrypted)
         }
         Ok(Ok(_)) => Err(io::ErrorKind::InvalidData.into()),
         Ok(Err(error)) => Err(error),
@@ -101,12 +102,12 @@ pub(super) async fn connect(
         ),
         Err(_) => {
             tracing::warn!("the master takes no TLS for replication: the log is copied without encryption");
-            Ok(stream)
+            Ok(Link::plain(stream))
         }
     }
 }
 
-fn refused(why: &str) -> io::Result<TcpStream> {
+fn refused(why: &str) -> io::Result<Link> {
     Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
 }
 
@@ -134,7 +135,7 @@ mod tests {
             let known = slave.peer_addr().ok().filter(|_| took_tls);
             let encrypted = Mutex::new(known.into_iter().collect());
             let connected = connect(slave, Some(&tls), Format::Plain, Duration::from_millis(50), &encrypted).await;
-            assert_eq!(connected.is_ok(), expected, "{connected:?}");
+            assert_eq!(connected.is_ok(), expected, "{:?}", connected.err());
         }
     }
 
@@ -154,7 +155,12 @@ mod tests {
                     .await
                     .unwrap();
                 let accepted = accept(master, Some(&tls), Format::Plain, Duration::from_secs(5)).await;
-                assert_eq!(accepted.is_ok(), expected, "{mode:?} {client_certificate:?} {positions:?}: {accepted:?}");
+                assert_eq!(
+                    accepted.is_ok(),
+                    expected,
+                    "{mode:?} {client_certificate:?} {positions:?}: {:?}",
+                    accepted.err()
+                );
             }
         }
     }

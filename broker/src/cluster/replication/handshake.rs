@@ -16,10 +16,9 @@ use std::io;
 use std::time::Duration;
 
 use store::epochs::{Epoch, Epochs};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::link::Link;
 use super::wire::HANDSHAKE;
 
 const HELLO_LEN: usize = 16;
@@ -120,9 +119,9 @@ impl MasterLog {
 ///
 /// # Errors
 /// It does not come within `limit`, or the peer is no slave of this mode.
-pub(super) async fn receive(stream: &mut TcpStream, limit: Duration) -> io::Result<Hello> {
+pub(super) async fn receive(link: &mut Link, limit: Duration) -> io::Result<Hello> {
     let mut bytes = [0; HELLO_LEN];
-    timeout(limit, stream.read_exact(&mut bytes)).await??;
+    timeout(limit, link.reader.read_exact(&mut bytes)).await??;
     Hello::decode(&bytes).ok_or_else(|| refused("the peer is no slave with enableControllerMode=true"))
 }
 
@@ -130,16 +129,16 @@ pub(super) async fn receive(stream: &mut TcpStream, limit: Duration) -> io::Resu
 ///
 /// # Errors
 /// The answer does not come within `limit`, or the peer is no master of this mode.
-pub(super) async fn exchange(stream: &mut TcpStream, hello: Hello, limit: Duration) -> io::Result<MasterLog> {
+pub(super) async fn exchange(link: &mut Link, hello: Hello, limit: Duration) -> io::Result<MasterLog> {
     let no_master = || refused("the peer is no master with enableControllerMode=true");
     let answer = async {
-        stream.write_all(&hello.encode()).await?;
+        link.writer.send(&hello.encode()).await?;
         let mut bytes = vec![0; ANSWER_LEN];
-        stream.read_exact(&mut bytes).await?;
+        link.reader.read_exact(&mut bytes).await?;
         let head = bytes.first_chunk::<ANSWER_LEN>().and_then(|head| MasterLog::decode_head(*head));
         let (epochs, _) = head.ok_or_else(no_master)?;
         bytes.resize(ANSWER_LEN + epochs * EPOCH_LEN, 0);
-        stream.read_exact(&mut bytes[ANSWER_LEN..]).await?;
+        link.reader.read_exact(&mut bytes[ANSWER_LEN..]).await?;
         MasterLog::decode(&bytes).ok_or_else(no_master)
     };
     timeout(limit, answer).await?

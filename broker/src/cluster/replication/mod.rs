@@ -16,6 +16,7 @@
 
 mod ack_delay;
 pub mod acks;
+mod catch_up;
 pub mod claims;
 mod client;
 pub mod confirmed;
@@ -25,8 +26,10 @@ mod encryption;
 pub mod feeder;
 mod flow;
 pub mod follower;
+mod group_commit;
 pub mod handshake;
 pub(crate) mod lease;
+mod link;
 mod master_corruption;
 mod prerequisite;
 mod pump;
@@ -34,6 +37,8 @@ mod reporter;
 mod server;
 mod snapshots;
 pub mod sync_set;
+#[cfg(test)]
+mod test_master;
 mod unconfirmed;
 pub mod wire;
 
@@ -99,9 +104,9 @@ impl Ha {
     /// Creates it. No connection is opened.
     pub fn new(parts: HaParts) -> Ha {
         let acks = Arc::new(Acks::default());
-        let (source, config) = (parts.store.source(), parts.store_config.clone());
+        let (store, config) = (&parts.store, parts.store_config.clone());
         let controller_mode = parts.controller_mode.clone();
-        let slaves = Arc::new(Slaves::new(parts.identity.clone(), source, config, acks.clone(), controller_mode));
+        let slaves = Arc::new(Slaves::new(parts.identity.clone(), store, config, acks.clone(), controller_mode));
         let config = parts.store_config.load_full();
         let fixed = config.ha_master_address.clone().filter(|address| address.len() >= SHORTEST_ADDRESS);
         let fixed = fixed.filter(|_| parts.identity.role.is_slave());
@@ -181,6 +186,14 @@ impl Ha {
     /// Sends new messages to the connected slaves; see [`store::Store::on_growth`].
     pub fn push(&self) {
         self.slaves.push();
+    }
+
+    /// Requests an fsync of everything appended so far, for a response that may also wait for the replicas.
+    pub(crate) fn request_flush(&self) {
+        match self.slaves.group_commit() {
+            Some(group_commit) => group_commit.request_flush(),
+            None => self.parts.store.request_flush(),
+        }
     }
 
     /// Sets the master's replication address (`haServerAddr` in the answer to a registration); `None`: there is

@@ -5,16 +5,18 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker, ready};
 
 use config::{Live, MessageStoreConfig};
-use rustix::io::Errno;
 use store::replicate::Source;
 use store::segment::SegmentSlice;
-use tokio::net::TcpStream;
+use tokio::sync::Notify;
 
 use super::clock;
 use super::controller_mode::ControllerMode;
 use super::feeder::{Feeder, Frame, LogState, Settings};
+use super::group_commit::GroupCommit;
+use super::link::LinkWriter;
 use super::wire::MAX_BODY;
 
 /// The number of frames in one write.
@@ -27,6 +29,7 @@ pub(super) struct MasterSource {
     pub(super) source: Source,
     pub(super) config: Arc<Live<MessageStoreConfig>>,
     pub(super) controller_mode: Option<Arc<ControllerMode>>,
+    pub(super) group_commit: Option<GroupCommit>,
 }
 
 impl MasterSource {
@@ -54,6 +57,9 @@ impl MasterSource {
 /// The state of sending.
 pub(super) struct Pump {
     pub(super) feeder: Feeder,
+    writer: LinkWriter,
+    /// A full socket calls this when it has room again, whichever thread has found it full.
+    writable: Waker,
     /// Frames that are not completely written.
     pub(super) frames: VecDeque<(Frame, Option<SegmentSlice>)>,
     /// The number of written bytes of the first frame.
@@ -64,6 +70,14 @@ pub(super) struct Pump {
     pub(super) read_in: u64,
     /// Why the connection has to end.
     pub(super) failed: Option<io::Error>,
+}
+
+struct NotifyTask(Arc<Notify>);
+
+impl Wake for NotifyTask {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
+    }
 }
 
 /// The result of a round of sending.
@@ -80,10 +94,11 @@ pub(super) enum Turn {
 }
 
 impl Pump {
-    /// Nothing is sent yet.
-    pub(super) fn new(feeder: Feeder) -> Pump {
+    /// The pump notifies `task` when it can continue after [`Turn::Blocked`].
+    pub(super) fn new(feeder: Feeder, writer: LinkWriter, task: Arc<Notify>) -> Pump {
         let frames = VecDeque::with_capacity(FRAMES);
-        Pump { feeder, frames, written: 0, blocked: false, read_in: 0, failed: None }
+        let writable = Arc::new(NotifyTask(task)).into();
+        Pump { feeder, writer, writable, frames, written: 0, blocked: false, read_in: 0, failed: None }
     }
 
     /// In controller mode the frames have the epochs and the confirm offset.
@@ -101,31 +116,33 @@ impl Pump {
     }
 
     /// Sends until all data is sent, the socket is full, or `most` bytes are written.
-    pub(super) fn turn(&mut self, stream: &TcpStream, log: &MasterSource, most: u64) -> Turn {
-        let settings = log.settings();
-        let mut sent = 0;
-        loop {
-            let filled = self.fill(log, &settings);
-            if self.frames.is_empty() {
-                return filled;
+    pub(super) fn turn(&mut self, log: &MasterSource, most: u64) -> Turn {
+        match self.poll_turn(log, most) {
+            Poll::Ready(Ok(turn)) => turn,
+            Poll::Pending => {
+                self.blocked = true;
+                Turn::Blocked
             }
-            match self.write(stream) {
-                Ok(len) => sent += len as u64,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.blocked = true;
-                    return Turn::Blocked;
-                }
-                Err(error) => {
-                    self.failed = Some(error);
-                    self.frames.clear();
-                    self.blocked = true;
-                    return Turn::More;
-                }
-            }
-            if sent >= most {
-                return Turn::More;
+            Poll::Ready(Err(error)) => {
+                self.failed = Some(error);
+                self.frames.clear();
+                self.blocked = true;
+                Turn::More
             }
         }
+    }
+
+    fn poll_turn(&mut self, log: &MasterSource, most: u64) -> Poll<io::Result<Turn>> {
+        let settings = log.settings();
+        let mut sent = 0;
+        while sent < most {
+            let filled = self.fill(log, &settings);
+            if self.frames.is_empty() {
+                return self.writer.poll_flush(&mut Context::from_waker(&self.writable)).map_ok(|()| filled);
+            }
+            sent += ready!(self.write())? as u64;
+        }
+        Poll::Ready(Ok(Turn::More))
     }
 
     /// Queues as many frames as one write takes.
@@ -133,6 +150,9 @@ impl Pump {
         let now = clock::now();
         while self.frames.len() < FRAMES {
             let Some(next) = self.feeder.next() else { return Turn::Done };
+            if log.group_commit.as_ref().is_some_and(|group_commit| group_commit.holds(next)) {
+                return Turn::Done;
+            }
             let Some(mut slice) = log.source.slice(next) else { return Turn::Done };
             if self.is_far(log) && next >= self.read_in {
                 return Turn::Cold(next);
@@ -151,7 +171,7 @@ impl Pump {
         Turn::Done
     }
 
-    fn write(&mut self, stream: &TcpStream) -> io::Result<usize> {
+    fn write(&mut self) -> Poll<io::Result<usize>> {
         let mut slices: [_; 2 * FRAMES] = std::array::from_fn(|_| IoSlice::new(&[]));
         let mut count = 0;
         let mut skip = self.written;
@@ -165,15 +185,14 @@ impl Pump {
                 }
             }
         }
-        let len = stream.try_write_vectored(&slices[..count]).inspect_err(|error| {
-            if error.raw_os_error() == Some(Errno::FAULT.raw_os_error()) {
-                // The system could not read a part of the log. The store marks the file as damaged when it
-                // reads it, and the next connection gets no data from it.
-                slices[..count].iter().for_each(|slice| _ = std::hint::black_box(slice.to_vec()));
-            }
-        })?;
+        let check_files = || match self.frames.iter().flat_map(|(_, body)| body).any(SegmentSlice::is_damaged) {
+            true => Err(io::Error::other("a part of the commit log cannot be read")),
+            false => Ok(()),
+        };
+        let cx = &mut Context::from_waker(&self.writable);
+        let len = ready!(self.writer.poll_write_mapped(cx, &slices[..count], check_files))?;
         if len == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
+            return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }
         self.written += len;
         while let Some((frame, _)) = self.frames.front() {
@@ -184,6 +203,56 @@ impl Pump {
             self.written -= whole;
             self.frames.pop_front();
         }
-        Ok(len)
+        Poll::Ready(Ok(len))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, BufWriter, DuplexStream};
+
+    use super::super::link::Link;
+    use super::super::test_master::TestMaster;
+    use super::*;
+
+    /// Like TLS, the pump's writer accepts more bytes than its socket.
+    fn buffered_pump(master: &TestMaster, task: Arc<Notify>) -> (Pump, MasterSource, DuplexStream) {
+        let (source, config) = (master.store.source(), master.config.clone());
+        let log = MasterSource { source, config, controller_mode: None, group_commit: None };
+        let mut feeder = Feeder::new(0);
+        feeder.received(&0u64.to_be_bytes(), log.state(), 0).unwrap();
+        let (socket, replica) = tokio::io::duplex(1000);
+        (Pump::new(feeder, Link::encrypted(BufWriter::with_capacity(1 << 20, socket)).writer, task), log, replica)
+    }
+
+    #[tokio::test]
+    async fn a_full_socket_gets_every_buffered_byte() {
+        let (master, task) = (TestMaster::new(), Arc::<Notify>::default());
+        master.append(&vec![7; 600_000]);
+        let (mut pump, log, mut replica) = buffered_pump(&master, task.clone());
+        let expected = log.source.slice(0).unwrap();
+        let sending = async move {
+            while pump.turn(&log, u64::MAX) == Turn::Blocked {
+                task.notified().await;
+            }
+        };
+        let mut received = Vec::new();
+        tokio::join!(sending, replica.read_to_end(&mut received)).1.unwrap();
+        let bodies = received.chunks(12 + 32_768).flat_map(|frame| &frame[12..]);
+        assert!(bodies.eq(expected.iter()));
+    }
+
+    #[tokio::test]
+    async fn zeros_in_place_of_an_unreadable_page_are_not_encrypted() {
+        let master = TestMaster::new();
+        master.append(&vec![7; 200_000]);
+        let (mut pump, log, mut replica) = buffered_pump(&master, Arc::default());
+        assert_eq!(pump.fill(&log, &log.settings()), Turn::Done);
+        let file = master.dir.path().join("commitlog/00000000000000000000");
+        std::fs::File::options().write(true).open(file).unwrap().set_len(65_536).unwrap();
+        pump.turn(&log, u64::MAX);
+        assert!(pump.failed.is_some());
+        drop(pump);
+        assert_eq!(replica.read(&mut [0]).await.unwrap(), 0);
     }
 }

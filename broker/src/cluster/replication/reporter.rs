@@ -7,13 +7,12 @@ use std::io;
 use std::sync::Arc;
 
 use store::Watermark;
-use tokio::io::AsyncWriteExt;
-use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Mutex;
 use workers::inline::{self, InlineTask};
 
 use super::Ha;
 use super::follower::Follower;
+use super::link::LinkWriter;
 use super::wire::{Format, Packet};
 use crate::metadata::stats::now_millis;
 
@@ -34,13 +33,13 @@ struct Shared {
 }
 
 struct Writer {
-    socket: OwnedWriteHalf,
+    socket: LinkWriter,
     /// The offset in the last report that has followed an fsync.
     durable_offset: u64,
 }
 
 impl Reporter {
-    pub(super) fn start(ha: &Arc<Ha>, socket: OwnedWriteHalf, master_end: u64) -> Reporter {
+    pub(super) fn start(ha: &Arc<Ha>, socket: LinkWriter, master_end: u64) -> Reporter {
         let writer = Mutex::new(Writer { socket, durable_offset: 0 });
         let shared = Arc::new(Shared { ha: Arc::clone(ha), master_end, received: Watermark::default(), writer });
         let waits_for_disk = ha.controller_mode().is_some() && ha.parts.store.is_sync_flush();
@@ -94,7 +93,7 @@ impl Shared {
         if let Some(controller_mode) = self.ha.controller_mode() {
             controller_mode.save_offsets();
         }
-        writer.socket.write_all(report).await?;
+        writer.socket.send(report).await?;
         self.ha.client.lock().last_write_timestamp = now_millis();
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The master's connections: accepts slaves and sends each of them the log. In controller mode a slave has an id, and
 //! waits until this broker is the master. It counts as a replica once its id is confirmed; see [`super::claims`].
 //!
-//! Bytes go from the mapped files to the socket without a copy. The store calls [`Slaves::push`] on the
+//! Without TLS, bytes go from the mapped files to the socket without a copy. The store calls [`Slaves::push`] on the
 //! appending thread after each read batch, and as much is sent there as the socket takes. So a slave that keeps
 //! up needs no wake-up of another thread, and a frame contains all messages of a batch. The task of the
 //! connection reads the reports, and sends heartbeats and the rest of the log.
@@ -21,8 +21,7 @@ use config::{Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use remoting::body::shadow::SHADOW_ACK_OFFSET;
 use remoting::server::{Listener, Priority, accept, unmapped};
-use store::replicate::Source;
-use tokio::io::AsyncWriteExt;
+use store::Store;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -31,7 +30,9 @@ use tokio_util::task::TaskTracker;
 use super::acks::{Acks, Slave};
 use super::controller_mode::ControllerMode;
 use super::feeder::{Close, Feeder};
+use super::group_commit::{GroupCommit, Start};
 use super::handshake::{self, Hello};
+use super::link::{Link, LinkReader};
 use super::pump::{MasterSource, Pump, Turn};
 use super::wire::Format;
 use super::{clock, encryption};
@@ -71,27 +72,27 @@ struct Connection {
     snapshot_end: AtomicU64,
     /// In controller mode, see [`ControllerMode::generation`].
     generation: u32,
-    stream: TcpStream,
     pump: Mutex<Pump>,
     /// Set when the log may have grown since the last look of the sending thread.
     asked: AtomicBool,
     /// Wakes the task of the connection.
-    task: Notify,
+    task: Arc<Notify>,
 }
 
 impl Slaves {
     /// Creates the list for a master with this store.
     pub fn new(
         identity: Arc<Identity>,
-        source: Source,
+        store: &Arc<Store>,
         config: Arc<Live<MessageStoreConfig>>,
         acks: Arc<Acks>,
         controller_mode: Option<Arc<ControllerMode>>,
     ) -> Slaves {
         let (connections, connected, snapshots) = Default::default();
+        let group_commit = controller_mode.clone().map(|mode| GroupCommit::new(store.clone(), config.clone(), mode));
         Slaves {
             identity,
-            log: MasterSource { source, config, controller_mode },
+            log: MasterSource { source: store.source(), config, controller_mode, group_commit },
             acks,
             connections,
             connected,
@@ -107,6 +108,7 @@ impl Slaves {
     /// Accepts slaves until `stop`, and then closes their connections.
     pub async fn serve(self: Arc<Self>, listener: Listener, stop: CancellationToken) {
         let tasks = TaskTracker::new();
+        tasks.spawn(workers::supervised("group-commit", self.clone().release_batches(stop.clone())));
         loop {
             let (stream, addr) = tokio::select! {
                 () = stop.cancelled() => break,
@@ -126,13 +128,31 @@ impl Slaves {
 
     /// Sends new messages as far as the sockets take them. May be called on any thread.
     pub fn push(&self) {
+        if self.group_commit().is_none_or(|group_commit| group_commit.appended() == Start::Now) {
+            self.push_now();
+        }
+    }
+
+    /// Returns `None` without controller mode.
+    pub(super) fn group_commit(&self) -> Option<&GroupCommit> {
+        self.log.group_commit.as_ref()
+    }
+
+    async fn release_batches(self: Arc<Self>, stop: CancellationToken) {
+        if let Some(group_commit) = self.group_commit() {
+            stop.run_until_cancelled(group_commit.run(|| self.push_now())).await;
+            group_commit.stop();
+        }
+    }
+
+    fn push_now(&self) {
         self.connections.load().iter().for_each(|connection| connection.push(self));
     }
 
     async fn feed(&self, stream: TcpStream, addr: SocketAddr, stop: CancellationToken) {
         let _ = stream.set_nodelay(true);
         let needs_snapshot = !self.snapshots.has_disk_failed();
-        let (stream, hello, generation) = match stop.run_until_cancelled(self.open(stream)).await {
+        let (link, hello, generation) = match stop.run_until_cancelled(self.open(stream)).await {
             Some(Ok(opened)) => opened,
             Some(Err(error)) => return tracing::warn!(slave = %addr, %error, "a connection for replication has failed"),
             None => return,
@@ -142,15 +162,15 @@ impl Slaves {
             None => Feeder::new(clock::now()),
             Some(mode) => Feeder::with_epochs(hello.from_last_file, mode.frame_info(), clock::now()),
         };
+        let task = Arc::<Notify>::default();
         let connection = Arc::new(Connection {
             slave: Arc::new(Slave::new(addr, hello.id)),
             counts: AtomicBool::new(controller_mode.is_none()),
             snapshot_end: AtomicU64::new(if needs_snapshot { u64::MAX } else { 0 }),
             generation,
-            stream,
-            pump: Mutex::new(Pump::new(feeder)),
+            pump: Mutex::new(Pump::new(feeder, link.writer, task.clone())),
             asked: AtomicBool::new(false),
-            task: Notify::new(),
+            task,
         });
         tracing::info!(slave = %addr, id = (hello.id > 0).then_some(hello.id), "a slave has connected");
         self.acks.joined(connection.slave.clone());
@@ -158,7 +178,7 @@ impl Slaves {
         self.connected.fetch_add(1, Ordering::SeqCst);
         let result = tokio::select! {
             () = stop.cancelled() => Ok(()),
-            result = connection.run(self) => result,
+            result = connection.run(self, link.reader) => result,
             ended = self.confirm(&connection, hello.learner) => Err(ended),
         };
         self.connected.fetch_sub(1, Ordering::SeqCst);
@@ -203,18 +223,18 @@ impl Slaves {
 
     /// Encrypts the connection, and in controller mode exchanges the handshake. Also returns the
     /// [`ControllerMode::generation`] of that time.
-    async fn open(&self, stream: TcpStream) -> io::Result<(TcpStream, Hello, u32)> {
+    async fn open(&self, stream: TcpStream) -> io::Result<(Link, Hello, u32)> {
         let format = if self.log.controller_mode.is_some() { Format::Epochs } else { Format::Plain };
         let limit = Duration::from_millis(self.log.settings().housekeeping);
-        let mut stream = encryption::accept(stream, self.identity.tls.as_deref(), format, limit).await?;
-        let Some(controller_mode) = &self.log.controller_mode else { return Ok((stream, Hello::default(), 0)) };
-        let hello = handshake::receive(&mut stream, limit).await?;
+        let mut link = encryption::accept(stream, self.identity.tls.as_deref(), format, limit).await?;
+        let Some(controller_mode) = &self.log.controller_mode else { return Ok((link, Hello::default(), 0)) };
+        let hello = handshake::receive(&mut link, limit).await?;
         if !controller_mode.becomes_master(ELECTION_TIME).await {
             return Err(io::Error::other("this broker is not the master"));
         }
         let generation = controller_mode.generation();
-        stream.write_all(&controller_mode.log().encode()).await?;
-        Ok((stream, hello, generation))
+        link.writer.send(&controller_mode.log().encode()).await?;
+        Ok((link, hello, generation))
     }
 
     /// Closes the other connections of a slave. The system may not have reported their end.
@@ -254,7 +274,7 @@ impl Connection {
                 return self.task.notify_one();
             }
             pump.set_info(&slaves.log);
-            let turn = pump.turn(&self.stream, &slaves.log, PUSHED);
+            let turn = pump.turn(&slaves.log, PUSHED);
             self.note(&pump);
             drop(pump);
             if turn != Turn::Done {
@@ -270,7 +290,7 @@ impl Connection {
     }
 
     /// The task of the connection; returns when the connection has ended.
-    async fn run(&self, slaves: &Slaves) -> Result<(), Ended> {
+    async fn run(&self, slaves: &Slaves, mut reader: LinkReader) -> Result<(), Ended> {
         let mut buffer = [0; 4096];
         let mut end = slaves.log.source.range().end;
         loop {
@@ -289,13 +309,10 @@ impl Connection {
             let sleep = Duration::from_millis(wakes_at.saturating_sub(clock::now())).min(LONGEST_SLEEP);
             tokio::select! {
                 biased;
-                ready = self.stream.readable() => {
-                    ready?;
-                    if !self.read(slaves, &mut buffer)? {
-                        return Ok(());
-                    }
-                }
-                ready = self.stream.writable(), if turn == Turn::Blocked => ready?,
+                len = reader.read(&mut buffer) => match len? {
+                    0 => return Ok(()),
+                    len => self.received(slaves, &buffer[..len])?,
+                },
                 () = tokio::task::yield_now(), if turn == Turn::More => {}
                 () = self.task.notified() => {}
                 () = tokio::time::sleep(sleep) => {}
@@ -322,7 +339,7 @@ impl Connection {
             if let Some(beat) = pump.feeder.tick(idle, &settings, clock::now())? {
                 pump.frames.push_back((beat, None));
             }
-            let turn = pump.turn(&self.stream, &slaves.log, TURN);
+            let turn = pump.turn(&slaves.log, TURN);
             let wakes_at = pump.feeder.wakes_at(&settings);
             self.note(&pump);
             drop(pump);
@@ -333,37 +350,30 @@ impl Connection {
         }
     }
 
-    /// Handles reports; false: the slave has closed the connection.
-    fn read(&self, slaves: &Slaves, buffer: &mut [u8]) -> Result<bool, Ended> {
-        loop {
-            let bytes = match self.stream.try_read(buffer) {
-                Ok(0) => return Ok(false),
-                Ok(len) => &buffer[..len],
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(true),
-                Err(error) => return Err(error.into()),
-            };
-            let mut pump = self.pump.lock();
-            let asked = pump.feeder.next();
-            let reported = pump.feeder.received(bytes, slaves.log.state(), clock::now())?;
-            let (acked, copied, next) = (pump.feeder.acked(), pump.feeder.copied(), pump.feeder.next());
-            drop(pump);
-            if asked.is_none()
-                && let Some(from) = next
-            {
-                let range = slaves.log.source.range();
-                tracing::info!(slave = %self.slave.addr, reported = acked, from, "the slave receives the log from this offset on");
-                if from < range.start {
-                    tracing::error!(
-                        slave = %self.slave.addr, from, start = range.start,
-                        "the slave needs log files that this broker has deleted: unless it starts over by itself, \
-                         stop it, delete its store, and start it again"
-                    );
-                }
-            }
-            if reported {
-                self.reported(slaves, acked, copied);
+    /// Handles the bytes of reports.
+    fn received(&self, slaves: &Slaves, bytes: &[u8]) -> Result<(), Ended> {
+        let mut pump = self.pump.lock();
+        let asked = pump.feeder.next();
+        let reported = pump.feeder.received(bytes, slaves.log.state(), clock::now())?;
+        let (acked, copied, next) = (pump.feeder.acked(), pump.feeder.copied(), pump.feeder.next());
+        drop(pump);
+        if asked.is_none()
+            && let Some(from) = next
+        {
+            let range = slaves.log.source.range();
+            tracing::info!(slave = %self.slave.addr, reported = acked, from, "the slave receives the log from this offset on");
+            if from < range.start {
+                tracing::error!(
+                    slave = %self.slave.addr, from, start = range.start,
+                    "the slave needs log files that this broker has deleted: unless it starts over by itself, \
+                     stop it, delete its store, and start it again"
+                );
             }
         }
+        if reported {
+            self.reported(slaves, acked, copied);
+        }
+        Ok(())
     }
 
     /// Handles the last report, see [`Feeder::acked`] and [`Feeder::copied`].

@@ -30,6 +30,7 @@ use remoting::body::sync_state::SyncStateSet;
 use store::epochs::Epoch;
 
 use super::ack_delay::AckDelay;
+use super::catch_up::{CatchUp, Progress};
 
 /// How long the members of the set may take to connect to a new master.
 const CONNECT_TIME: u64 = 5000;
@@ -61,10 +62,7 @@ struct Replica {
     addr: SocketAddr,
     /// The offset up to which it has the log.
     position: u64,
-    /// The last time at which it had the whole log.
-    caught_up: u64,
-    /// The end of the log and the time at its last report.
-    last: (u64, u64),
+    catch_up: CatchUp,
     /// It does not join before this time.
     joins_at: u64,
     delay: AckDelay,
@@ -202,14 +200,8 @@ impl Replicas {
     /// A replica has connected. Its older connection no longer counts.
     pub fn joined(&mut self, id: i64, addr: SocketAddr, now: u64) {
         self.gone.remove(&id);
-        let replica = Replica {
-            addr,
-            position: 0,
-            caught_up: now,
-            last: (u64::MAX, now),
-            joins_at: 0,
-            delay: AckDelay::default(),
-        };
+        let replica =
+            Replica { addr, position: 0, catch_up: CatchUp::new(now), joins_at: 0, delay: AckDelay::default() };
         self.connected.insert(id, replica);
         self.joining.remove(&id);
     }
@@ -228,14 +220,10 @@ impl Replicas {
         let Some(replica) = self.connected.get_mut(&id).filter(|replica| replica.addr == addr) else {
             return;
         };
-        let (last_end, last_time) = std::mem::replace(&mut replica.last, (end, now));
         if position > std::mem::replace(&mut replica.position, position) {
             replica.delay.advanced();
         }
-        let keeps_up = position >= end.min(last_end);
-        if keeps_up {
-            replica.caught_up = if position >= end { now } else { replica.caught_up.max(last_time) };
-        }
+        let keeps_up = replica.catch_up.reported(position, end, now) == Progress::KeepsUp;
         let joins = keeps_up && now >= replica.joins_at && position >= self.epoch.start;
         if self.is_master && joins && !self.known_set.sync_state_set.contains(&id) {
             self.joining.insert(id);
@@ -269,7 +257,7 @@ impl Replicas {
         let in_sync = move |(id, replica): &(&i64, &Replica)| {
             self.known_set.sync_state_set.contains(id)
                 && replica.position >= self.confirm_offset
-                && now.saturating_sub(replica.caught_up) <= longest_lag
+                && now.saturating_sub(replica.catch_up.caught_up_at) <= longest_lag
         };
         self.connected.iter().filter(in_sync).map(|(id, replica)| (*id, replica.position))
     }
@@ -282,7 +270,7 @@ impl Replicas {
     /// are confirmed without a replica.
     pub fn settle(&mut self, end: u64, now: u64, longest_lag: u64) {
         for replica in self.connected.values_mut().filter(|replica| replica.position >= end) {
-            replica.caught_up = now;
+            replica.catch_up.caught_up_at = now;
         }
         if !self.is_master {
             return;
@@ -294,8 +282,9 @@ impl Replicas {
             let is_fast = |(id, _): &(i64, u64)| !connected[id].delay.is_slow(now);
             1 + self.in_sync(now, longest_lag).filter(is_fast).count() >= self.policy.min_in_sync.max(2)
         };
-        let lags =
-            |it: &Replica| now.saturating_sub(it.caught_up) > longest_lag || has_enough_fast && it.delay.is_slow(now);
+        let lags = |it: &Replica| {
+            now.saturating_sub(it.catch_up.caught_up_at) > longest_lag || has_enough_fast && it.delay.is_slow(now)
+        };
         let would_delay = |it: &Replica| lags(it) || has_enough_fast && it.delay.is_late;
         self.joining.retain(|id| connected.get(id).is_some_and(|replica| !would_delay(replica)));
         let position = |id: &i64| connected.get(id).map_or(0, |replica| replica.position);
@@ -365,7 +354,7 @@ impl Replicas {
 
     /// Returns the time of the last report of a connected member.
     pub(super) fn last_report(&self) -> Option<u64> {
-        self.known_set.sync_state_set.iter().filter_map(|id| Some(self.connected.get(id)?.last.1)).max()
+        self.known_set.sync_state_set.iter().filter_map(|id| Some(self.connected.get(id)?.catch_up.last_report())).max()
     }
 
     /// The connected replicas, each with the offset up to which it has the log.
@@ -437,6 +426,27 @@ mod tests {
                 replicas.settle(1099, 50_000, LAG);
                 assert_eq!(replicas.proposed(), Some(&[1, 3].into()), "a slow replica is better than none");
             }
+        }
+    }
+
+    #[test]
+    fn a_distant_replica_joins_and_stays_under_a_continuous_load() {
+        // The log grows by one byte in each millisecond, and each report is `lag` milliseconds old.
+        for (before, lag, after) in [
+            (&[1, 2][..], 30, &[1, 2][..]),
+            (&[1, 2], 3000, &[1, 2]),
+            (&[1, 2], LAG + 10, &[1]),
+            (&[1], 30, &[1, 2]),
+            (&[1], 3000, &[1]),
+        ] {
+            let mut replicas = master_of(before);
+            replicas.joined(2, from(1), 0);
+            for now in (10..3 * LAG).step_by(10) {
+                let end = 100_000 + now;
+                replicas.reported(2, from(1), end - lag, end, now);
+                replicas.settle(end, now, LAG);
+            }
+            assert_eq!(proposed(&replicas).as_deref().unwrap_or(before), after, "{before:?} with {lag} ms");
         }
     }
 

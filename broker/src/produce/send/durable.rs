@@ -21,6 +21,7 @@ use config::{BrokerRole, FlushDiskType, MessageStoreConfig};
 use remoting::server::{Barrier, Outcome};
 use remoting::{Reply, ResponseCode};
 use store::Store;
+use tokio::time::{Instant, timeout_at};
 
 use super::Sender;
 use crate::base::message::refusal::Refusal;
@@ -145,7 +146,7 @@ impl Sender {
             return None;
         }
         if need.flush {
-            self.parts.store.request_flush();
+            self.parts.ha.request_flush();
         }
         let config = self.parts.store_config.load();
         let millis = |value: i32| Duration::from_millis(u64::try_from(value).unwrap_or(0));
@@ -167,7 +168,12 @@ impl Barrier for Durable {
     }
 
     fn passed(self: Box<Durable>) -> Pin<Box<dyn Future<Output = ResponseCode> + Send>> {
-        Box::pin(self.reached())
+        Box::pin(self.reached_since(Instant::now()))
+    }
+
+    /// A number of slaves can differ from one message to the next, so such a response may overtake earlier ones.
+    fn is_ordered(&self) -> bool {
+        matches!(self.need.copies, Copies::Any(0) | Copies::AllInSync(_))
     }
 }
 
@@ -185,10 +191,15 @@ pub(crate) fn respond_when_durable(durable: Option<Durable>, reply: Reply) -> Ou
 impl Durable {
     /// Waits, and returns the code of the answer. A replication timeout takes precedence over a flush timeout.
     pub async fn reached(self) -> ResponseCode {
+        self.reached_since(Instant::now()).await
+    }
+
+    /// The timeouts count from `start`.
+    async fn reached_since(self, start: Instant) -> ResponseCode {
         let flushed = async {
             // Returns false at once after a failed sync.
             let flushed = self.store.flushed().reached(self.end);
-            !self.need.flush || tokio::time::timeout(self.flush_limit, flushed).await.unwrap_or(false)
+            !self.need.flush || timeout_at(start + self.flush_limit, flushed).await.unwrap_or(false)
         };
         let copied = async {
             let copied = async {
@@ -203,9 +214,11 @@ impl Durable {
                     _ => std::future::pending().await,
                 }
             };
-            self.need.copies == Copies::Any(0) || tokio::time::timeout(self.copies_limit, copied).await.unwrap_or(false)
+            self.need.copies == Copies::Any(0) || timeout_at(start + self.copies_limit, copied).await.unwrap_or(false)
         };
-        match tokio::join!(flushed, copied) {
+        // The replicas usually finish last, so this order takes one wakeup.
+        let is_copied = copied.await;
+        match (flushed.await, is_copied) {
             (_, false) if self.need.copies == Copies::Unavailable => ResponseCode::SLAVE_NOT_AVAILABLE,
             (_, false) => ResponseCode::FLUSH_SLAVE_TIMEOUT,
             (false, true) => ResponseCode::FLUSH_DISK_TIMEOUT,
