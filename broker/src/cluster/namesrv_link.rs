@@ -46,8 +46,6 @@ use crate::base::identity::Identity;
 use crate::metadata::tables::static_topics::StaticTopics;
 use crate::metadata::tables::topics::{Topic, TopicTable};
 
-/// The result of [`NamesrvLink::why_unregistered`] for a broker that was registered, and has lost all name servers.
-pub(crate) const NAME_SERVERS_UNREACHABLE: &str = "no name server can be reached";
 /// How often the name servers are asked for their version of the table.
 const PROBE_PERIOD: Duration = Duration::from_secs(5);
 /// The longest wait of a producer for the registration of the topic that it has created.
@@ -157,6 +155,12 @@ impl NamesrvLink {
 
     /// Why clients cannot find the broker through the name servers; `None` when they can.
     pub fn why_unregistered(&self) -> Option<&'static str> {
+        self.why_not_announced()
+            .or_else(|| self.servers.reachable().is_empty().then_some("no name server can be reached"))
+    }
+
+    /// Returns why the broker has not registered yet, or has withdrawn. A later outage of the name servers is no reason.
+    pub(crate) fn why_not_announced(&self) -> Option<&'static str> {
         if self.closed.load(Ordering::SeqCst) {
             Some("the broker is stopping")
         } else if self.is_isolated() {
@@ -165,8 +169,6 @@ impl NamesrvLink {
             Some("no name server is known (namesrvAddr)")
         } else if !self.was_registered.load(Ordering::SeqCst) {
             Some("no name server has registered the broker yet")
-        } else if self.servers.reachable().is_empty() {
-            Some(NAME_SERVERS_UNREACHABLE)
         } else {
             None
         }

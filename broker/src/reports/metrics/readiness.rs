@@ -2,18 +2,16 @@
 
 use store::DiskState;
 
-use crate::cluster::namesrv_link::NAME_SERVERS_UNREACHABLE;
 use crate::wiring::parts::Parts;
 
 pub(super) fn why_not_ready(parts: &Parts) -> Vec<&'static str> {
     why_not_writable(parts).into_iter().chain(why_unavailable(parts, parts.link.why_unregistered())).collect()
 }
 
-/// Leaves out a full or stalled disk, and an outage of the name servers. These faults often affect all brokers at once,
-/// and the brokers still serve clients. A replica that is out of sync stays unready, so that no other replica is evicted.
+/// This check ignores a full or stalled disk, and an outage of the name servers. These faults often affect all brokers at
+/// once, and the brokers still serve clients. A replica that is out of sync stays unready, so that no other one is evicted.
 pub(super) fn why_not_in_service(parts: &Parts) -> Vec<&'static str> {
-    let why_unregistered = parts.link.why_unregistered().filter(|reason| *reason != NAME_SERVERS_UNREACHABLE);
-    parts.store.health().refusal.into_iter().chain(why_unavailable(parts, why_unregistered)).collect()
+    parts.store.health().refusal.into_iter().chain(why_unavailable(parts, parts.link.why_not_announced())).collect()
 }
 
 fn why_unavailable(parts: &Parts, why_unregistered: Option<&'static str>) -> Option<&'static str> {
