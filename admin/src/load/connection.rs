@@ -107,7 +107,7 @@ async fn connect(address: &str, settings: &Settings) -> io::Result<Pin<Box<dyn S
     let socket = TcpStream::connect(address).await?;
     socket.set_nodelay(true)?;
     Ok(match &settings.tls {
-        Some(tls) if tls.connects() => Box::pin(tls.connect_tunnel(socket).await?),
+        Some(tls) if tls.connects() => Box::pin(tls.connect_stream(socket).await?),
         _ => Box::pin(socket),
     })
 }
