@@ -154,7 +154,9 @@ impl Core {
         }
         self.scrubbed.fetch_add(scanned.end - from, Ordering::Relaxed);
         pass.position = scanned.end;
-        let pause = STEP_INTERVAL.max(QUEUE_READ_INTERVAL * (pass.entries.reads() - reads_before) as u32);
+        // A step at the end of a file is shorter.
+        let pause = STEP_INTERVAL.mul_f64(to.saturating_sub(from) as f64 / STEP_BYTES as f64);
+        let pause = pause.max(QUEUE_READ_INTERVAL * (pass.entries.reads() - reads_before) as u32);
         if from < scanned.end && scanned.end < pass.end { ControlFlow::Continue(pause) } else { ControlFlow::Break(()) }
     }
 
