@@ -12,9 +12,10 @@ use crate::frames::records;
 type Load = fn(u64) -> Result<Rows, Error>;
 
 pub(super) fn run() -> Result<(), Error> {
-    let loads: [(&str, Load, [u64; 2]); 5] = [
+    let loads: [(&str, Load, [u64; 2]); 6] = [
         ("commit log files, `ulimit -n 4096`", log_files, [2000, 20_000]),
         ("queues in a topic", pops, [16, 16_000]),
+        ("queues of 32 messages", idle, [16, 16_000]),
         ("queues, one of which is read cold", cold_reads, [64, 640]),
         ("topics", one_more_topic, [5000, 50_000]),
         ("offsets, 1 GiB", offsets, [80_000, 800_000]),
@@ -39,6 +40,12 @@ fn send(rig: &mut Rig, queues: u64, messages: u64, bytes: usize) -> Result<(), E
     rig.pipeline((0..messages).map(|number| Frame::message("T00000", number % queues, vec![b'x'; bytes])))
 }
 
+fn pop() -> Frame {
+    let pop = request(RequestCode::POP_MESSAGE).field("consumerGroup", "G").field("topic", "T00000");
+    let pop = pop.field("queueId", -1).field("maxMsgNums", 8).field("invisibleTime", 600_000);
+    pop.field("pollTime", 0).field("bornTime", 0).field("initMode", 0)
+}
+
 fn log_files(files: u64) -> Result<Rows, Error> {
     let mut rig = start(options().set("mappedFileSizeCommitLog", "65536").ulimit("-n 4096"), 1, 1)?;
     send(&mut rig, 1, files, 33_000)?;
@@ -57,15 +64,26 @@ fn pops(queues: u64) -> Result<Rows, Error> {
     const POPS: u64 = 6000;
     let mut rig = start(options(), 1, queues)?;
     send(&mut rig, queues, 2 * 8 * POPS, 128)?;
-    let pop = || {
-        let pop = request(RequestCode::POP_MESSAGE).field("consumerGroup", "G").field("topic", "T00000");
-        let pop = pop.field("queueId", -1).field("maxMsgNums", 8).field("invisibleTime", 600_000);
-        pop.field("pollTime", 0).field("bornTime", 0).field("initMode", 0)
-    };
     (0..POPS).try_for_each(|_| rig.call(&pop()).map(drop))?;
     let before = rig.cpu_micros();
     (0..POPS / 2).try_for_each(|_| rig.call(&pop()).map(drop))?;
     let rows = vec![("CPU of a pop of 8, µs", (rig.cpu_micros() - before) / (POPS / 2) as f64)];
+    rig.end().map(|()| rows)
+}
+
+/// The measurement begins after the last checkpoint, and includes the first pass of the scrub.
+fn idle(queues: u64) -> Result<Rows, Error> {
+    const WINDOW: Duration = Duration::from_secs(10);
+    let mut rig = start(options().set("flushConsumeQueueThoroughInterval", "5000"), 1, queues)?;
+    send(&mut rig, queues, 32 * queues, 128)?;
+    rig.call(&pop())?;
+    std::thread::sleep(WINDOW);
+    let percent = |_| {
+        let before = rig.cpu_micros();
+        std::thread::sleep(WINDOW);
+        (rig.cpu_micros() - before) / WINDOW.as_micros() as f64 * 100.0
+    };
+    let rows = vec![("idle CPU in the worst 10 s, % of a core", (0..4).map(percent).fold(0.0, f64::max))];
     rig.end().map(|()| rows)
 }
 
@@ -100,14 +118,19 @@ fn cold_reads(queues: u64) -> Result<Rows, Error> {
 
 fn one_more_topic(topics: u64) -> Result<Rows, Error> {
     const ADDED_TOPICS: u32 = 200;
-    let rig = start(options(), topics, 1)?;
+    let mut rig = start(options(), topics, 1)?;
     rig.broker.create_topic("First", 1, "");
     let before = (rig.cpu_micros(), rig.counter("io", "wchar"));
     (0..ADDED_TOPICS).for_each(|number| rig.broker.create_topic(&format!("New{number}"), 1, ""));
-    let rows = vec![
+    let mut rows = vec![
         ("CPU of one more, µs", (rig.cpu_micros() - before.0) / f64::from(ADDED_TOPICS)),
         ("bytes written for it", (rig.counter("io", "wchar") - before.1) / f64::from(ADDED_TOPICS)),
     ];
+    let before = rig.cpu_micros();
+    for number in 0..ADDED_TOPICS {
+        rig.call(&request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", format!("New{number}")))?;
+    }
+    rows.push(("CPU of its deletion, µs", (rig.cpu_micros() - before) / f64::from(ADDED_TOPICS)));
     rig.end().map(|()| rows)
 }
 
