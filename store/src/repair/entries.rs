@@ -96,8 +96,8 @@ impl Core {
             let is_in_gap = entry.unit.is_written() && gap.log.start <= range.start && range.end <= gap.log.end;
             if source.intact_record(queue, &entry).is_some()
                 || entry.unit.is_written() && corruption.range_in(range.start..range.start + 1).is_some()
-// A repair of the log may have replaced the entry since the cursor read it.
-|| queue.at_index(index)? != Some(entry)
+                // A repair of the log may have replaced the entry since the cursor read it.
+                || queue.at_index(index)? != Some(entry)
             {
                 continue;
             }
