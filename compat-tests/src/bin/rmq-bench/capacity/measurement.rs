@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
-use admin::load::{Limit, Load};
+use admin::load::Load;
 
 use super::search::highest_rate;
 use super::testbed::{Step, Testbed};
@@ -16,9 +16,16 @@ const MAX_SEND_P99_MS: f64 = 20.0;
 const MAX_DELIVERY_P99_MS: f64 = 50.0;
 /// A load with a rate may have the sends of this time in flight, so only a send that is late anyway waits for a slot.
 const IN_FLIGHT_TIME: Duration = Duration::from_millis(40);
-const WARM_UP_STEP: Duration = Duration::from_secs(10);
+/// The generator's own sign of saturation would also count its waits for the cores that it shares with the servers.
+const MAX_CORES_PER_THREAD: f64 = 0.9;
+/// A warm-up alternates between saturation and a share of that rate, because saturated cores starve a JIT compiler.
+const WARM_UP_BURST: Duration = Duration::from_secs(2);
+const WARM_UP_PACED: Duration = Duration::from_secs(8);
+const WARM_UP_RATE_SHARE: f64 = 0.25;
+/// With more sends in flight, a cold JVM would exceed its timeouts.
+const WARM_UP_CONCURRENCY: usize = 256;
 /// The saturated load reports each of these metrics under the second name.
-const SATURATED_METRICS: [(Metric, Metric); 9] = [
+const SATURATED_METRICS: [(Metric, Metric); 11] = [
     (Metric::Rate, Metric::SaturatedRate),
     (Metric::CpuUs, Metric::SaturatedCpuUs),
     (Metric::MasterCpuUs, Metric::SaturatedMasterCpuUs),
@@ -28,6 +35,8 @@ const SATURATED_METRICS: [(Metric, Metric); 9] = [
     (Metric::DeliveryP99Ms, Metric::SaturatedDeliveryP99Ms),
     (Metric::ClientCpuUs, Metric::SaturatedClientCpuUs),
     (Metric::CompilerPercent, Metric::SaturatedCompilerPercent),
+    (Metric::DiskBytes, Metric::SaturatedDiskBytes),
+    (Metric::NetworkBytes, Metric::SaturatedNetworkBytes),
 ];
 
 pub(super) fn warm_up<'a>(mut testbed: Testbed<'a>, filler: Option<&Filler>) -> Result<Testbed<'a>, Error> {
@@ -35,25 +44,34 @@ pub(super) fn warm_up<'a>(mut testbed: Testbed<'a>, filler: Option<&Filler>) -> 
     let options = testbed.options;
     let duration = if testbed.server.is_jvm() { options.jvm_warm_up } else { options.warm_up };
     testbed.connect()?;
-    let end = Instant::now() + duration;
+    let (end, mut rate) = (Instant::now() + duration, None);
     while let Some(left) = end.checked_duration_since(Instant::now()) {
-        let load = Load { duration: left.min(WARM_UP_STEP), ..load(options, options.rate) };
-        // A cold JVM may reject sends.
-        if testbed.run("warm-up", load).is_err() {
-            testbed.connect()?;
-        }
+        let duration = left.min(if rate.is_some() { WARM_UP_PACED } else { WARM_UP_BURST });
+        rate = match testbed.run("warm-up", Load { duration, concurrency: WARM_UP_CONCURRENCY, rate }) {
+            Ok(step) if rate.is_none() => NonZeroU32::new((step.metrics[&Metric::Rate] * WARM_UP_RATE_SHARE) as u32),
+            Ok(_) => None,
+            // A cold JVM may reject sends.
+            Err(_) => testbed.connect().map(|_| None)?,
+        };
     }
     Ok(testbed)
 }
 
 pub(super) fn run(testbed: &mut Testbed<'_>) -> Result<Outcome, Error> {
-    let (options, mut outcome) = (testbed.options, Outcome::default());
-    let first = testbed.run("measurement", load(options, options.rate))?;
-    if first.metrics.get(&Metric::CompilerPercent).is_some_and(|percent| *percent > MAX_COMPILER_PERCENT) {
+    let mut outcome = measure(testbed)?;
+    let percentages = [Metric::CompilerPercent, Metric::SaturatedCompilerPercent].map(|it| outcome.metrics.get(&it));
+    if percentages.into_iter().flatten().any(|percent| *percent > MAX_COMPILER_PERCENT) {
         outcome.warnings.push("the JVM was not warm; raise --jvm-warm-up".to_owned());
     }
-    if first.limits.contains(&Limit::Threads) {
-        outcome.warnings.push("a thread of the load generator was saturated".to_owned());
+    Ok(outcome)
+}
+
+fn measure(testbed: &mut Testbed<'_>) -> Result<Outcome, Error> {
+    let (options, mut outcome) = (testbed.options, Outcome::default());
+    let first = testbed.run("measurement", load(options, options.rate))?;
+    let client_cores = first.metrics[&Metric::ClientCpuUs] * first.metrics[&Metric::Rate] / 1e6;
+    if client_cores > MAX_CORES_PER_THREAD * f64::from(options.threads.get()) {
+        outcome.warnings.push("the load generator was saturated; raise --threads".to_owned());
     }
     if options.rate.is_some() {
         outcome.warnings.extend((!is_sustained(&first)).then(|| "the rate was not sustained".to_owned()));

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::load::{Generator, Limit, Load, Outcome, RemotingDriver};
+use admin::load::{Generator, Load, Outcome, RemotingDriver};
 use admin::{Admin, Credentials, Settings};
 use remoting::tls::{self, ClientSettings, Tls};
 use test_support::block_on;
@@ -44,7 +44,6 @@ pub(super) struct Testbed<'a> {
 /// A step is a load whose sends were all acknowledged and consumed.
 pub(super) struct Step {
     pub(super) metrics: BTreeMap<Metric, f64>,
-    pub(super) limits: Vec<Limit>,
     /// The number of messages that were due, but still waited for a slot at the end.
     pub(super) unsent: u64,
 }
@@ -99,7 +98,7 @@ impl<'a> Testbed<'a> {
         let pids = self.pids.clone();
         let generator = self.connect()?;
         let before = Counters::read(&pids);
-        let Outcome { send, consume, limited_by } = generator.run(load)?;
+        let Outcome { send, consume, .. } = generator.run(load)?;
         let mut metrics = Counters::read(&pids).costs_since(&before, send.messages as f64);
         if self.nodes.is_degraded() {
             return Err("a replica was not in sync".into());
@@ -114,7 +113,7 @@ impl<'a> Testbed<'a> {
             (Metric::DeliveryP99Ms, consume.p99_millis),
         ]);
         let due = load.rate.map_or(0, |rate| u64::from(rate.get()) * load.duration.as_secs());
-        Ok(Step { metrics, limits: limited_by, unsent: due.saturating_sub(send.messages) })
+        Ok(Step { metrics, unsent: due.saturating_sub(send.messages) })
     }
 
     fn start_generator(&self) -> Result<Generator, Error> {

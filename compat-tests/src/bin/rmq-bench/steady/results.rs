@@ -80,6 +80,8 @@ pub(crate) enum Metric {
     SaturatedDeliveryP99Ms,
     SaturatedClientCpuUs,
     SaturatedCompilerPercent,
+    SaturatedDiskBytes,
+    SaturatedNetworkBytes,
     WarmUpSeconds,
 }
 
@@ -119,6 +121,8 @@ impl Metric {
             Metric::SaturatedDeliveryP99Ms => "saturated: end-to-end p99, ms",
             Metric::SaturatedClientCpuUs => "saturated: the client's CPU µs per message",
             Metric::SaturatedCompilerPercent => "saturated: the JIT compiler's share of the CPU time, %",
+            Metric::SaturatedDiskBytes => "saturated: the master's disk writes, bytes per message",
+            Metric::SaturatedNetworkBytes => "saturated: network traffic, bytes per message",
             Metric::WarmUpSeconds => "warm-up, s",
         }
     }
