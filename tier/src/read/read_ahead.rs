@@ -15,12 +15,14 @@ use crate::format::{EntryPage, Extent, Location, Node, ObjectId, Part, Records};
 const MAX_SHORT_RUN_BYTES: usize = 1 << 20;
 /// After this many blocks of other queues, a whole topic is taken to be read.
 const MIN_USED_BLOCKS: usize = 4;
-const MIN_USED_PAGES: usize = 4;
-const NEARBY_BLOCKS: u32 = 16;
+/// They are counted among this many previous blocks. A small pull uses only the first block of a run.
+const NEARBY_BLOCKS: u32 = 32;
 /// Each pull counts the used blocks. Beyond the nearby ones, it looks up only one in this many.
-const SAMPLE_STEP: usize = 10;
+const SAMPLE_STEP: usize = 11;
 const MAX_NEXT_QUEUES_BLOCKS: u32 = 192;
 const MAX_NEXT_QUEUES_BYTES: u64 = 12 << 20;
+/// After this many pages of entries, the next ones are read ahead even if no block is used.
+const MIN_USED_ENTRY_PAGES: usize = 4;
 const MIN_NEXT_QUEUES_ENTRY_PAGES: usize = 16;
 const MAX_NEXT_QUEUES_ENTRY_PAGES: usize = 128;
 
@@ -58,9 +60,9 @@ pub(super) fn start(
             Some(window) => window.offsets.end = window.offsets.end.min(run.end()),
             None => {}
         }
-    } else if prefers_next_queues && is_run_start && follows_used_pages(catalog, run) {
+    } else if prefers_next_queues && is_run_start && !run.follows_other_queue() {
         // Pulls that end in the previous span ask for these entries before any block of this span is used.
-        start_entry_pages(catalog, run, MIN_NEXT_QUEUES_ENTRY_PAGES, Excess::Overflow);
+        start_next_entries(catalog, run);
     }
     if let Some(window) = window {
         same_queue(catalog, queue, run, window);
@@ -121,7 +123,9 @@ fn start_next_queues(catalog: &Catalog, run: &Run, numbers: Range<u32>, excess: 
     // The entries reach about twice as far as the blocks.
     let pages = 2 * numbers.len() * header.entry_pages.len() / header.blocks.len();
     start_entry_pages(catalog, run, pages.clamp(MIN_NEXT_QUEUES_ENTRY_PAGES, MAX_NEXT_QUEUES_ENTRY_PAGES), excess);
-    if blocks(catalog, &run.span, [numbers.start.midpoint(numbers.end)]).any(|middle| !cache.has(middle)) {
+    // Another reader may have fetched the middle block alone.
+    let own = Location::of(&run.entries()[0]).block;
+    if blocks(catalog, &run.span, [own, numbers.start.midpoint(numbers.end)]).any(|block| !cache.has(block)) {
         cache.read_ahead::<Records>(blocks(catalog, &run.span, numbers).collect(), next_queues_limit(catalog), excess);
     }
 }
@@ -134,11 +138,13 @@ fn start_entry_pages(catalog: &Catalog, run: &Run, count: usize, excess: Excess)
     }
 }
 
-/// Whether a run begins a page of entries, and readers have asked for the pages before it.
-fn follows_used_pages(catalog: &Catalog, run: &Run) -> bool {
-    let previous = run.span.header.entry_pages[..run.page_number].iter().rev().take(2 * MIN_USED_PAGES);
-    let previous = previous.map(|extent| (run.span.node.index(), *extent));
-    !run.follows_other_queue() && catalog.cache.count_used(previous) >= MIN_USED_PAGES
+/// Starts the downloads of the next pages of entries, if readers have asked for those before a run.
+fn start_next_entries(catalog: &Catalog, run: &Run) {
+    let previous = run.span.header.entry_pages[..run.page_number].iter().rev().take(MAX_NEXT_QUEUES_ENTRY_PAGES / 4);
+    let used = catalog.cache.count_used(previous.map(|extent| (run.span.node.index(), *extent)));
+    if used >= MIN_USED_ENTRY_PAGES {
+        start_entry_pages(catalog, run, 4 * used, Excess::Overflow);
+    }
 }
 
 /// A wrong guess leaves room for the other readers.
