@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::background::Core;
 pub use crate::commitlog::CopyError;
-use crate::commitlog::Located;
+use crate::commitlog::{CommitLog, Located};
 use crate::error::AppendError;
 use crate::record::first_malformed;
 use crate::segment::SegmentSlice;
@@ -172,6 +172,13 @@ impl Store {
     /// thread, before the messages are dispatched. It must not block. Only the first call has an effect.
     pub fn on_growth(&self, grown: impl Fn() + Send + Sync + 'static) {
         let _ = self.core().on_growth.set(Box::new(grown));
+    }
+
+    /// Returns how many messages and batches the calling thread has appended to any store. The function of
+    /// [`Store::on_growth`] can tell from this what has made the log grow.
+    #[doc(hidden)]
+    pub fn appends_of_this_thread() -> u64 {
+        CommitLog::appends_of_this_thread()
     }
 }
 

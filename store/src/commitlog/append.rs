@@ -3,6 +3,7 @@
 //! In the lock, in this order: queue offset, physical offset, store timestamp, bytes, publish. Everything that needs
 //! no position (checks, lengths, crc of the body) is done before.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -34,6 +35,10 @@ const SHORT_WAIT: Duration = Duration::from_millis(1);
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 /// How long a refusal waits for records that are written and not published. Only a dead thread takes so long.
 const PUBLISH_LIMIT: Duration = Duration::from_secs(30);
+
+thread_local! {
+    static THREAD_APPENDS: Cell<u64> = const { Cell::new(0) };
+}
 
 /// The queue of a message.
 #[derive(Clone, Copy, Debug)]
@@ -377,8 +382,14 @@ impl CommitLog {
         drop(tail);
     }
 
+    /// See [`crate::Store::appends_of_this_thread`].
+    pub(crate) fn appends_of_this_thread() -> u64 {
+        THREAD_APPENDS.get()
+    }
+
     #[inline]
     pub(super) fn published(&self, appended: &Appended) {
+        THREAD_APPENDS.set(THREAD_APPENDS.get() + 1);
         if let Some(pool) = &self.pool {
             return self.pooled(pool, appended);
         }

@@ -4,16 +4,18 @@
 //! more than the messages. So a busy master holds new appends until the replicas have confirmed the previous batch, or
 //! until [`MAX_DELAY`] has passed. Its own fsync waits too, because the responses need the replicas anyway.
 //!
-//! The master holds appends only with `allAckInSyncStateSet`, where a send waits for every replica that can be elected.
+//! The master holds only sends whose responses wait for all in-sync replicas. Any other record, such as an ack, may be
+//! acknowledged already. So it is replicated at once, together with the sends before it.
 //!
 //! Threads: an appender writes its records before it looks at `is_holding`, and [`GroupCommit::run`] clears that flag
 //! before it looks at the log. So one of them starts the replication and the fsync of each record.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::time::Duration;
 
-use config::{Live, MessageStoreConfig};
+use config::FlushDiskType;
 use store::Store;
 use tokio::sync::Notify;
 
@@ -27,6 +29,11 @@ const BUSY_PERIOD: Duration = Duration::from_millis(32);
 /// Test builds are slow, so they count as busy at a rate that the fault tests reach.
 const BUSY_APPENDS: u64 = if cfg!(debug_assertions) { 4 } else { 128 };
 
+thread_local! {
+    /// This equals [`Store::appends_of_this_thread`] if all new appends of the thread may be held.
+    static ACCOUNTED_APPENDS: Cell<u64> = const { Cell::new(0) };
+}
+
 /// Says when new appends are replicated and flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
@@ -34,9 +41,8 @@ pub(super) enum Start {
     WithNextBatch,
 }
 
-pub(super) struct GroupCommit {
+pub(crate) struct GroupCommit {
     store: Arc<Store>,
-    config: Arc<Live<MessageStoreConfig>>,
     controller_mode: Arc<ControllerMode>,
     rate: AppendRate,
     /// The replicas may get the log up to this offset while appends are held.
@@ -48,50 +54,44 @@ pub(super) struct GroupCommit {
 }
 
 impl GroupCommit {
-    pub(super) fn new(
-        store: Arc<Store>,
-        config: Arc<Live<MessageStoreConfig>>,
-        controller_mode: Arc<ControllerMode>,
-    ) -> GroupCommit {
+    pub(super) fn new(store: Arc<Store>, controller_mode: Arc<ControllerMode>) -> GroupCommit {
         let (rate, batch_end, is_holding, has_begun_holding, needs_flush, is_stopped) = Default::default();
-        GroupCommit {
-            store,
-            config,
-            controller_mode,
-            rate,
-            batch_end,
-            is_holding,
-            has_begun_holding,
-            needs_flush,
-            is_stopped,
+        GroupCommit { store, controller_mode, rate, batch_end, is_holding, has_begun_holding, needs_flush, is_stopped }
+    }
+
+    /// Lets the last append of this thread wait for a batch. Its response must wait for all in-sync replicas. With
+    /// `SYNC_FLUSH`, the batch gets an fsync.
+    pub(crate) fn admit_last_append(&self, flush: FlushDiskType) {
+        ACCOUNTED_APPENDS.set(ACCOUNTED_APPENDS.get() + 1);
+        if flush == FlushDiskType::Sync {
+            self.needs_flush.store(true, Ordering::SeqCst);
+        }
+        if !self.is_holding() && self.awaits_replicas() && !self.is_holding.swap(true, Ordering::SeqCst) {
+            self.has_begun_holding.notify_one();
+        }
+        if !self.is_holding() {
+            self.flush_if_needed();
         }
     }
 
     /// The appending thread calls this after each read, and sends the log to the replicas after [`Start::Now`].
     pub(super) fn appended(&self) -> Start {
-        let end = self.store.wrote().get();
+        let (appends, end) = (Store::appends_of_this_thread(), self.store.wrote().get());
+        let may_hold = ACCOUNTED_APPENDS.replace(appends) == appends;
         if end <= self.batch_end.load(Ordering::Relaxed) {
             return Start::Now;
         }
         self.rate.record(end, clock::now);
-        let start = self.decide();
-        if start == Start::Now {
-            self.batch_end.fetch_max(end, Ordering::Relaxed);
+        if may_hold && self.is_holding() {
+            return Start::WithNextBatch;
         }
-        start
-    }
-
-    /// Requests an fsync of everything appended so far.
-    pub(super) fn request_flush(&self) {
-        self.needs_flush.store(true, Ordering::SeqCst);
-        if self.decide() == Start::Now {
-            self.flush_if_needed();
-        }
+        self.start_batch();
+        Start::Now
     }
 
     /// Returns whether the log from this offset on waits for the next batch.
     pub(super) fn holds(&self, offset: u64) -> bool {
-        self.is_holding.load(Ordering::SeqCst) && offset >= self.batch_end.load(Ordering::Relaxed)
+        self.is_holding() && offset >= self.batch_end.load(Ordering::Relaxed)
     }
 
     /// Releases the held appends batch by batch, and never returns. `replicate` sends the log to the replicas.
@@ -111,27 +111,22 @@ impl GroupCommit {
         self.release();
     }
 
-    fn decide(&self) -> Start {
-        if !self.is_holding.load(Ordering::SeqCst) {
-            if !self.awaits_replicas() {
-                return Start::Now;
-            }
-            if !self.is_holding.swap(true, Ordering::SeqCst) {
-                self.has_begun_holding.notify_one();
-            }
-        }
-        if self.is_stopped.load(Ordering::SeqCst) { Start::Now } else { Start::WithNextBatch }
+    fn is_holding(&self) -> bool {
+        self.is_holding.load(Ordering::SeqCst) && !self.is_stopped.load(Ordering::SeqCst)
     }
 
     fn awaits_replicas(&self) -> bool {
         self.rate.is_busy.load(Ordering::Relaxed)
             && self.controller_mode.confirm_offset() < self.batch_end.load(Ordering::Relaxed)
-            && self.config.load().all_ack_in_sync_state_set
     }
 
     fn release(&self) {
         self.is_holding.store(false, Ordering::SeqCst);
         fence(Ordering::SeqCst);
+        self.start_batch();
+    }
+
+    fn start_batch(&self) {
         self.batch_end.fetch_max(self.store.wrote().get(), Ordering::Relaxed);
         self.flush_if_needed();
     }
@@ -166,7 +161,6 @@ impl AppendRate {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::Cell;
     use std::pin::pin;
 
     use futures_util::FutureExt;
@@ -185,7 +179,7 @@ mod tests {
         mode.become_master(1, 1, SyncStateSet { sync_state_set: [1, 2].into(), sync_state_set_epoch: 1 }).unwrap();
         let replica = Slave::new(([127, 0, 0, 1], 1).into(), 2);
         mode.joined(&replica, mode.generation());
-        let group_commit = GroupCommit::new(master.store.clone(), master.config.clone(), mode);
+        let group_commit = GroupCommit::new(master.store.clone(), mode);
         group_commit.rate.is_busy.store(true, Ordering::Relaxed);
         master.append(b"first");
         assert_eq!(group_commit.appended(), Start::Now);
@@ -197,7 +191,7 @@ mod tests {
         for is_confirmed in [true, false] {
             let (master, group_commit, replica) = busy_master();
             let (start, end, batches) = (master.store.wrote().get(), master.append(b"second"), Cell::new(0));
-            group_commit.request_flush();
+            group_commit.admit_last_append(FlushDiskType::Sync);
             assert_eq!(group_commit.appended(), Start::WithNextBatch);
             let mut running = pin!(group_commit.run(|| batches.set(batches.get() + 1)));
             running.as_mut().now_or_never();
@@ -213,17 +207,17 @@ mod tests {
     }
 
     #[test]
-    fn only_a_busy_running_master_that_waits_for_all_replicas_holds_appends() {
-        let changes: [fn(&GroupCommit); 3] = [
-            |it| it.rate.is_busy.store(false, Ordering::Relaxed),
-            |it| _ = it.config.update(&[("allAckInSyncStateSet", "false".to_owned())]).unwrap(),
-            GroupCommit::stop,
+    fn only_a_busy_running_master_holds_appends_and_only_admitted_ones() {
+        let changes: [fn(&TestMaster, &GroupCommit); 3] = [
+            |_, it| it.rate.is_busy.store(false, Ordering::Relaxed),
+            |master, _| _ = master.append(b"an ack"),
+            |_, it| it.stop(),
         ];
         for change in changes {
             let (master, group_commit, _) = busy_master();
-            change(&group_commit);
+            change(&master, &group_commit);
             let end = master.append(b"second");
-            group_commit.request_flush();
+            group_commit.admit_last_append(FlushDiskType::Sync);
             assert_eq!((group_commit.appended(), group_commit.holds(end - 1)), (Start::Now, false));
             assert!(master.store.flushed().wait(end, FLUSH_TIMEOUT));
         }

@@ -55,6 +55,7 @@ use tokio_util::sync::CancellationToken;
 use acks::{Acks, is_near};
 pub use controller_mode::ControllerMode;
 use encryption::Encrypted;
+use group_commit::GroupCommit;
 pub(crate) use prerequisite::{Fetch, Prerequisite};
 use server::Slaves;
 pub(crate) use snapshots::Snapshots;
@@ -188,12 +189,9 @@ impl Ha {
         self.slaves.push();
     }
 
-    /// Requests an fsync of everything appended so far, for a response that may also wait for the replicas.
-    pub(crate) fn request_flush(&self) {
-        match self.slaves.group_commit() {
-            Some(group_commit) => group_commit.request_flush(),
-            None => self.parts.store.request_flush(),
-        }
+    /// Returns `None` without controller mode.
+    pub(crate) fn group_commit(&self) -> Option<&GroupCommit> {
+        self.slaves.group_commit()
     }
 
     /// Sets the master's replication address (`haServerAddr` in the answer to a registration); `None`: there is

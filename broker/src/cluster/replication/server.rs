@@ -89,7 +89,7 @@ impl Slaves {
         controller_mode: Option<Arc<ControllerMode>>,
     ) -> Slaves {
         let (connections, connected, snapshots) = Default::default();
-        let group_commit = controller_mode.clone().map(|mode| GroupCommit::new(store.clone(), config.clone(), mode));
+        let group_commit = controller_mode.clone().map(|mode| GroupCommit::new(store.clone(), mode));
         Slaves {
             identity,
             log: MasterSource { source: store.source(), config, controller_mode, group_commit },

@@ -136,7 +136,27 @@ impl Sender {
 
     /// Requests the flush of a message that ends at `end` in the log. Returns what the answer waits for; `None`:
     /// nothing.
-    pub(super) fn durable(&self, mut need: Need, end: u64) -> Option<Durable> {
+    pub(super) fn durable(&self, need: Need, end: u64) -> Option<Durable> {
+        if need.flush {
+            self.parts.store.request_flush();
+        }
+        self.wait_for(need, end)
+    }
+
+    /// As [`Sender::durable`], for a producer's message that this thread has just appended. A busy master may flush and
+    /// replicate it with the next batch.
+    #[inline]
+    pub(super) fn durable_send(&self, need: Need, end: u64) -> Option<Durable> {
+        if let Copies::AllInSync(_) = need.copies
+            && let Some(group_commit) = self.parts.ha.group_commit()
+        {
+            group_commit.admit_last_append(if need.flush { FlushDiskType::Sync } else { FlushDiskType::Async });
+            return self.wait_for(need, end);
+        }
+        self.durable(need, end)
+    }
+
+    fn wait_for(&self, mut need: Need, end: u64) -> Option<Durable> {
         if matches!(need.copies, Copies::AllInSync(..=1))
             && self.parts.ha.controller_mode().is_some_and(|controller_mode| controller_mode.is_alone())
         {
@@ -144,9 +164,6 @@ impl Sender {
         }
         if need == Need::NOTHING {
             return None;
-        }
-        if need.flush {
-            self.parts.ha.request_flush();
         }
         let config = self.parts.store_config.load();
         let millis = |value: i32| Duration::from_millis(u64::try_from(value).unwrap_or(0));

@@ -184,7 +184,7 @@ impl Sender {
                 recall_handle: stored.recall_handle.as_deref(),
                 batch_id: unique_key.filter(|_| stored.in_one_record),
                 trace_on: config.trace_on,
-                durable: self.durable(stored.need, stored.appended.end),
+                durable: self.durable_send(stored.need, stored.appended.end),
             }))
         });
         sent.inspect_err(|refusal: &Refusal| {
