@@ -21,8 +21,9 @@ pub struct Mode {
 /// for gRPC routes.
 pub const EXTRA_ENTRIES: [&str; 3] = ["brokerVersion", "getTransferedTps", "grpcPort"];
 /// FerroMQ adds these entries to GET_BROKER_RUNTIME_INFO for `mqadmin doctor`.
-const DOCTOR_ENTRIES: [&str; 9] = [
+const DOCTOR_ENTRIES: [&str; 10] = [
     "brokerName",
+    "ferromqVersion",
     "ephemeralStoreFileSystem",
     "clockMillis",
     "peerCheck",

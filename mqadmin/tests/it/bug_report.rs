@@ -38,7 +38,8 @@ async fn the_report_has_each_master_without_its_secrets() {
     assert_eq!(report["mqadmin"]["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(report["doctor"]["groups"][0]["name"], "billing");
     for (broker, name) in ["bk1", "bk2"].into_iter().enumerate() {
-        assert_eq!(report["doctor"]["brokers"][broker]["runtime"]["version"], "V5_5_0");
+        let runtime = &report["doctor"]["brokers"][broker]["runtime"];
+        assert_eq!([&runtime["version"], &runtime["table"]["ferromqVersion"]], ["V5_5_0", env!("CARGO_PKG_VERSION")]);
         let settings = &report["settings"]["brokers"][cluster.addr(broker).to_string()];
         assert_eq!(settings["unknownKeys"], 2);
         assert_eq!(settings["values"]["brokerName"], name);

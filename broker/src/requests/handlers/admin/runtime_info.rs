@@ -238,6 +238,7 @@ impl RuntimeInfo {
         if self.users.directory.as_ref().is_some_and(auth::Directory::has_invalid_plain_acl) {
             table.add(INVALID_ACL_FILE_ENTRY, true);
         }
+        table.add("ferromqVersion", env!("CARGO_PKG_VERSION"));
         table.add(PEER_CHECK_ENTRY, self.peer_check);
         table.add(TLS_ENFORCED_ENTRY, self.tls.as_deref().is_some_and(Tls::is_enforced));
         table.add(TLS_SELF_SIGNED_ENTRY, self.tls.as_deref().is_none_or(Tls::is_self_signed));
