@@ -1,6 +1,7 @@
 //! The commands that change and check a running cluster, against real brokers.
 
 mod alter;
+mod bench;
 mod bug_report;
 mod compare;
 mod doctor;

@@ -27,6 +27,7 @@ pub(super) const BENCH: Command = Command::new(
     Opt::added("queues", "the number of queues on each broker; default: 4"),
     Opt::added("connections", "the number of connections that send to each broker; default: 4"),
     Opt::added("threads", "the number of threads; default: half of the cores, at most 4"),
+    Opt::added("proxy", "sends and consumes through this remoting address of a proxy"),
 ])
 .details(
     "Sends and consumes at the same time, and says if it was the limit itself. The latency of `send` ends at the \
@@ -44,6 +45,7 @@ struct Options {
     body_size: usize,
     connections: usize,
     threads: NonZeroUsize,
+    proxy: Option<String>,
 }
 
 impl Options {
@@ -61,7 +63,13 @@ impl Options {
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let default_threads = at_least_one(DEFAULT_CONNECTIONS.min(cores / 2));
         let threads = context.parse::<NonZeroU8>("threads")?.map_or(default_threads, NonZeroUsize::from);
-        Ok(Options { load, body_size, connections: count("connections")?.unwrap_or(DEFAULT_CONNECTIONS), threads })
+        Ok(Options {
+            load,
+            body_size,
+            connections: count("connections")?.unwrap_or(DEFAULT_CONNECTIONS),
+            threads,
+            proxy: context.get("proxy").map(str::to_owned),
+        })
     }
 }
 
@@ -117,11 +125,15 @@ async fn create_topic(admin: &Admin, cluster: &str, topic: &str, queues: u8) -> 
 
 async fn measure(
     admin: &Admin,
-    queues: Vec<QueueRoute>,
+    mut queues: Vec<QueueRoute>,
     options: &Options,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Outcome, Failure> {
-    let Options { load, body_size, connections, threads } = *options;
+    let Options { load, body_size, connections, threads, .. } = *options;
+    if let Some(proxy) = &options.proxy {
+        // A proxy forwards each request to the broker that the request names.
+        queues.iter_mut().for_each(|queue| queue.address.clone_from(proxy));
+    }
     let brokers = at_least_one(queues.iter().filter(|queue| queue.id == 0).count());
     let driver = RemotingDriver {
         settings: admin.settings().clone(),
@@ -129,7 +141,7 @@ async fn measure(
         group: TOOLS_GROUP.to_owned(),
         body_size,
         producers_per_broker: at_least_one(connections.min(load.concurrency / brokers)),
-        consumers_per_broker: threads,
+        consumers_per_broker: at_least_one(connections),
     };
     let generator = Arc::new(Generator::start(driver, threads, admin.timeout())?);
     let running = generator.clone();
@@ -160,8 +172,8 @@ fn write(out: &mut Out, report: &Report) {
             Limit::Threads => {
                 "one of its threads was saturated. Raise --threads and --connections, or give it more cores"
             }
-            Limit::ConsumerLag => "its consumers lagged. Raise --queues and --threads, or set a lower --rate",
-            Limit::Concurrency => "it had too few sends in flight. Raise --concurrency",
+            Limit::ConsumerLag => "its consumers lagged. Raise --queues and --connections, or set a lower --rate",
+            Limit::Concurrency => "it had too few sends in flight. Raise --concurrency, up to 4 MiB of bodies",
         };
         outln!(out, "This command may have been the limit: {reason}.");
     }
