@@ -10,7 +10,7 @@ use crate::load::{self, LoadError, Reason, Target, Warning};
 use crate::registry::{BadValue, Config, Effect, Key};
 use crate::setup::{self, AddressServer};
 use crate::text::{self, LineError};
-use crate::{AuthConfig, NamespaceConfig, TlsConfig, environment, secret, spelling};
+use crate::{AuthConfig, NamespaceConfig, PeerConfig, TlsConfig, environment, secret, spelling};
 
 /// Security keys besides those of [`AuthConfig`] and [`TlsConfig`].
 const SECURITY: [&str; 6] = [
@@ -235,6 +235,10 @@ fn unknown(
     if ping_limits.iter().any(|name| name.eq_ignore_ascii_case(key)) {
         return Ok(Reason::NoEffect { value: value.to_owned() });
     }
+    if key.eq_ignore_ascii_case(PeerConfig::DIRECTORY_KEY) && !value.trim().is_empty() {
+        let remedy = "set the tls.* keys that it stands for; see docs/security.md";
+        return Err(LineError::new(line, format!("{key} is not supported in this file: {remedy}")));
+    }
     let is_authenticating = values.get("authenticationEnabled").is_some_and(|value| value == "true");
     if let Some((name, remedy)) = FOREIGN_SWITCHES.iter().find(|(name, _)| name.eq_ignore_ascii_case(key))
         && !value.trim().eq_ignore_ascii_case("false")
@@ -419,6 +423,7 @@ mod tests {
             ("{\"auth\": {\"AuthenticationEnabled\": true}}", "line 1: unknown key auth contains"),
             ("{\"tlsTestModeEnabled\": false}", "line 1: unknown key tlsTestModeEnabled, did you mean"),
             ("{\"auth\": {\"authenticationEnabled\": true}}", "line 1: unknown key auth contains"),
+            ("{\"tls.directory\": \"tls\"}", "line 1: tls.directory is not supported"),
             ("{\"enableACL\": true}", "line 1: enableACL is not supported"),
         ] {
             let found = parse(text).unwrap_err();
