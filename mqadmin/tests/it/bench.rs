@@ -41,6 +41,8 @@ async fn a_load_through_a_proxy_reports_too_few_sends_in_flight() {
     // Each send after the first to its broker was overdue.
     assert_eq!(is_reported, report["send"]["messages"] != 2, "{report}");
 
+    let output = cluster.mqadmin().exits(2, &format!("bench --proxy {}", cluster.addr(1))).await;
+    assert_has(&output.stderr, &["is the address of a broker"]);
     cluster.proxy(0).kill();
     let output = cluster.mqadmin().run(&format!("bench {options}")).await;
     assert_has(&output.stderr, &[&format!("cannot reach {}", cluster.proxy(0).addr())]);

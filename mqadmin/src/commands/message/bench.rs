@@ -95,13 +95,17 @@ async fn bench(context: &Context) -> Result<(), Failure> {
     let topic = format!("mqadmin-bench-{}-{}", time::now(), std::process::id());
     let interrupted = interrupted()?;
     let queues = create_topic(admin, &cluster, &topic, queues).await;
-    let is_denied = matches!(&queues, Err(Failure::Admin(error)) if error.is_denied());
+    let is_absent =
+        matches!(&queues, Err(Failure::Admin(error)) if error.is_denied() || matches!(error, Error::NotFound(_)));
     let outcome = async { measure(admin, queues?, &options, interrupted).await }.await;
     let deleted = admin.delete_topic(&cluster, &topic).await.and_then(|outcomes| outcomes.into_values());
-    if let (Err(error), false) = (deleted, is_denied) {
-        context.warn(format_args!("cannot delete the topic {topic}: {error}"));
+    if let (Err(error), false) = (deleted, is_absent) {
+        context.warn(format_args!("cannot delete the topic {topic}: {error}. Run `mqadmin deleteTopic` for it"));
     }
     let report = Report { body_size: options.body_size, outcome: outcome? };
+    if report.outcome.consume.messages > report.outcome.send.messages {
+        context.warn(format_args!("some messages were consumed twice, so the results of `consume` are wrong"));
+    }
     context.emit(&report, |out| write(out, &report))
 }
 
@@ -131,6 +135,9 @@ async fn measure(
 ) -> Result<Outcome, Failure> {
     let Options { load, body_size, connections, threads, .. } = *options;
     if let Some(proxy) = &options.proxy {
+        if queues.iter().any(|queue| queue.address == *proxy) {
+            return Err(Failure::usage(format!("--proxy {proxy} is the address of a broker")));
+        }
         // A proxy forwards each request to the broker that the request names.
         queues.iter_mut().for_each(|queue| queue.address.clone_from(proxy));
     }
