@@ -153,7 +153,7 @@ fn commit(state_log: &Arc<StateLog>, reply: Reply) -> impl Future<Output = Reply
         match committed.await {
             Ok(()) => reply,
             Err(error) => {
-                let remark = format!("a failover may undo this change: {error}");
+                let remark = format!("the change is not replicated, and a failover may undo it: {error}");
                 Reply::error(ResponseCode::SYSTEM_ERROR, remark)
             }
         }
