@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use auth::{ACCESS_KEY, SIGNATURE, Signed, Signer};
 use remoting::frame::{self, Split};
-use remoting::header::{PullMessage, SendMessageV2};
+use remoting::header::SendMessageV2;
 use remoting::{Command, Request, RequestCode, ResponseCode, SerializeType};
 use store::record::RecordView;
 
 use super::connection::MAX_FRAME;
 use super::pulls::PullPlan;
 use super::{Connection, Deliveries, Driver, Exchange, Task, Window};
-use crate::messages::QueueRoute;
+use crate::messages::{PullRequest, QueueRoute};
 use crate::producer::PRODUCER_GROUP;
 use crate::{Credentials, Error, Settings, time};
 
@@ -30,7 +30,7 @@ pub struct RemotingDriver {
     pub queues: Vec<QueueRoute>,
     /// The consumer group, which commits no offsets.
     pub group: String,
-    /// The bytes of a body, at least [`Stamp::SIZE`](super::Stamp::SIZE).
+    /// The bytes of a body, at least [`Stamp::SIZE_BYTES`](super::Stamp::SIZE_BYTES).
     pub body_size: usize,
     /// The number of connections that send to each broker.
     pub producers_per_broker: NonZeroUsize,
@@ -91,24 +91,9 @@ impl Driver for RemotingDriver {
     }
 
     async fn consumer(&self, number: usize, deliveries: Deliveries) -> Result<Task, Error> {
-        const SUSPEND: i32 = 1 << 1;
-        const HAS_SUBSCRIPTION: i32 = 1 << 2;
         let queues = self.queues_by_consumer()[number];
-        let QueueRoute { topic, broker, address, .. } = &queues[0];
-        let header = PullMessage {
-            bname: Some(broker.into()),
-            consumer_group: self.group.as_str().into(),
-            topic: topic.into(),
-            sys_flag: SUSPEND | HAS_SUBSCRIPTION,
-            commit_offset: Some(0),
-            suspend_timeout_millis: Some(time::millis(LONG_POLL)),
-            subscription: Some("*".into()),
-            sub_version: Some(0),
-            expression_type: Some("TAG".into()),
-            max_msg_bytes: Some(i32::MAX),
-            ..PullMessage::default()
-        };
-        let command = Command::request(RequestCode::PULL_MESSAGE).header(&header);
+        let address = &queues[0].address;
+        let command = PullRequest { group: &self.group, wait: LONG_POLL, ..PullRequest::new(0, 0) }.command(&queues[0]);
         Ok(Connection::open(address, &self.settings).await?.serve(Consumer {
             address: address.clone(),
             deliveries,

@@ -17,11 +17,11 @@ pub struct Stamp(u64);
 
 impl Stamp {
     /// The bytes that a stamp takes in a body.
-    pub const SIZE: usize = size_of::<u64>();
+    pub const SIZE_BYTES: usize = size_of::<u64>();
 
-    /// Overwrites the beginning of `body`, which must have at least [`Stamp::SIZE`] bytes.
+    /// Overwrites the beginning of `body`, which must have at least [`Stamp::SIZE_BYTES`] bytes.
     pub fn write(self, body: &mut [u8]) {
-        body[..Stamp::SIZE].copy_from_slice(&self.0.to_be_bytes());
+        body[..Stamp::SIZE_BYTES].copy_from_slice(&self.0.to_be_bytes());
     }
 
     pub(super) fn read(body: &[u8]) -> Option<Stamp> {

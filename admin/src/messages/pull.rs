@@ -29,6 +29,28 @@ impl PullRequest<'_> {
     pub fn new(offset: i64, max_messages: i32) -> Self {
         PullRequest { offset, max_messages, tags: "*", group: TOOLS_GROUP, wait: Duration::ZERO }
     }
+
+    pub(crate) fn command(&self, queue: &QueueRoute) -> Command {
+        const SUSPEND: i32 = 1 << 1;
+        const HAS_SUBSCRIPTION: i32 = 1 << 2;
+        let header = PullMessage {
+            bname: Some(queue.broker.as_str().into()),
+            consumer_group: self.group.into(),
+            topic: queue.topic.as_str().into(),
+            queue_id: queue.id,
+            queue_offset: self.offset,
+            max_msg_nums: self.max_messages,
+            sys_flag: HAS_SUBSCRIPTION | if self.wait.is_zero() { 0 } else { SUSPEND },
+            commit_offset: Some(0),
+            suspend_timeout_millis: Some(time::millis(self.wait)),
+            subscription: Some(self.tags.into()),
+            sub_version: Some(0),
+            expression_type: Some("TAG".into()),
+            max_msg_bytes: Some(i32::MAX),
+            ..PullMessage::default()
+        };
+        Command::request(RequestCode::PULL_MESSAGE).header(&header)
+    }
 }
 
 /// The result of a pull.
@@ -66,26 +88,8 @@ impl Admin {
     /// # Errors
     /// The request fails, or a message is corrupt.
     pub async fn pull(&self, queue: &QueueRoute, request: PullRequest<'_>) -> Result<Pulled, Error> {
-        const SUSPEND: i32 = 1 << 1;
-        const HAS_SUBSCRIPTION: i32 = 1 << 2;
-        let header = PullMessage {
-            bname: Some(queue.broker.as_str().into()),
-            consumer_group: request.group.into(),
-            topic: queue.topic.as_str().into(),
-            queue_id: queue.id,
-            queue_offset: request.offset,
-            max_msg_nums: request.max_messages,
-            sys_flag: HAS_SUBSCRIPTION | if request.wait.is_zero() { 0 } else { SUSPEND },
-            commit_offset: Some(0),
-            suspend_timeout_millis: Some(time::millis(request.wait)),
-            subscription: Some(request.tags.into()),
-            sub_version: Some(0),
-            expression_type: Some("TAG".into()),
-            max_msg_bytes: Some(i32::MAX),
-            ..PullMessage::default()
-        };
         let address = &queue.address;
-        let response = self.call_any(address, Command::request(RequestCode::PULL_MESSAGE).header(&header)).await?;
+        let response = self.call_any(address, request.command(queue)).await?;
         let status = match ResponseCode(response.code) {
             ResponseCode::PULL_RETRY_IMMEDIATELY => PullStatus::NoMatch,
             ResponseCode::PULL_NOT_FOUND => PullStatus::NoNewMessage,

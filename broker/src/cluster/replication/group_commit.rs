@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use super::clock;
 use super::controller_mode::ControllerMode;
 
-/// This bounds the latency that distant or slow replicas add. The runtime rounds it up by as much as 1 ms.
+/// A send waits at most this long for its batch, even with distant replicas. The runtime can add 1 ms.
 const MAX_DELAY: Duration = Duration::from_millis(2);
 /// A master is busy if [`BUSY_APPENDS`] appends take at most this time.
 const BUSY_PERIOD: Duration = Duration::from_millis(32);
@@ -30,11 +30,11 @@ const BUSY_PERIOD: Duration = Duration::from_millis(32);
 const BUSY_APPENDS: u64 = if cfg!(debug_assertions) { 4 } else { 128 };
 
 thread_local! {
-    /// This equals [`Store::appends_of_this_thread`] if all new appends of the thread may be held.
+    /// This count equals [`Store::appends_of_this_thread`] if all new appends of the thread may be held.
     static ACCOUNTED_APPENDS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Says when new appends are replicated and flushed.
+/// The master replicates and flushes new appends at one of these times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
     Now,

@@ -51,7 +51,7 @@ struct Options {
 impl Options {
     fn read(context: &Context) -> Result<Options, Failure> {
         let body_size = body_size(context, "size", 1024)?;
-        if body_size < Stamp::SIZE {
+        if body_size < Stamp::SIZE_BYTES {
             return Err(context.invalid("size", "at least 8 bytes"));
         }
         let count = |key| context.parse::<NonZeroU16>(key).map(|count| count.map(|count| usize::from(count.get())));

@@ -22,7 +22,7 @@ use crate::steady::loads::{APPLICATION_USER, BODY_BYTES, Contender, Protocol, TO
 use crate::steady::results::Metric;
 use crate::summary::rounded;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// This load reaches every queue. It ends when the consumers have passed the messages of earlier generators.
 const PROBE: Load = Load { duration: Duration::from_millis(100), concurrency: 1, rate: NonZeroU32::new(1000) };
 /// No load starts with less free space.
@@ -123,11 +123,11 @@ impl<'a> Testbed<'a> {
             (Nodes::Kafka(nodes), _) => {
                 let driver = KafkaDriver { address, producers: producers.get() };
                 block_on(driver.create_topic(nodes.len()))?;
-                Generator::start(driver, threads, TIMEOUT)?
+                Generator::start(driver, threads, RESPONSE_TIMEOUT)?
             }
             (_, Protocol::Grpc) => {
                 let driver = GrpcDriver { address: address.parse()?, group, producers: producers.get() };
-                Generator::start(driver, threads, TIMEOUT)?
+                Generator::start(driver, threads, RESPONSE_TIMEOUT)?
             }
             (_, Protocol::Remoting) => {
                 let settings = self.remoting_settings(&address)?;
@@ -139,7 +139,7 @@ impl<'a> Testbed<'a> {
                     producers_per_broker: producers,
                     consumers_per_broker: threads,
                 };
-                Generator::start(driver, threads, TIMEOUT)?
+                Generator::start(driver, threads, RESPONSE_TIMEOUT)?
             }
         };
         generator.run(PROBE)?;
@@ -147,7 +147,7 @@ impl<'a> Testbed<'a> {
     }
 
     fn remoting_settings(&self, name_server: &str) -> Result<Settings, Error> {
-        let mut settings = Settings { timeout: TIMEOUT, ..Settings::new(name_server) };
+        let mut settings = Settings { timeout: RESPONSE_TIMEOUT, ..Settings::new(name_server) };
         if self.layout.variant == Variant::TlsAndAcls {
             let tls = Tls::open(tls::Settings { client: Some(ClientSettings::default()), ..tls::Settings::default() })?;
             settings.tls = Some(Arc::new(tls));

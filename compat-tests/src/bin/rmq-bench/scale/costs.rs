@@ -73,15 +73,15 @@ fn pops(queues: u64) -> Result<Rows, Error> {
 
 /// The measurement begins after the last checkpoint, and includes the first pass of the scrub.
 fn idle(queues: u64) -> Result<Rows, Error> {
-    const WINDOW: Duration = Duration::from_secs(10);
+    const CPU_SAMPLE_PERIOD: Duration = Duration::from_secs(10);
     let mut rig = start(options().set("flushConsumeQueueThoroughInterval", "5000"), 1, queues)?;
     send(&mut rig, queues, 32 * queues, 128)?;
     rig.call(&pop())?;
-    std::thread::sleep(WINDOW);
+    std::thread::sleep(CPU_SAMPLE_PERIOD);
     let percent = |_| {
         let before = rig.cpu_micros();
-        std::thread::sleep(WINDOW);
-        (rig.cpu_micros() - before) / WINDOW.as_micros() as f64 * 100.0
+        std::thread::sleep(CPU_SAMPLE_PERIOD);
+        (rig.cpu_micros() - before) / CPU_SAMPLE_PERIOD.as_micros() as f64 * 100.0
     };
     let rows = vec![("idle CPU in the worst 10 s, % of a core", (0..4).map(percent).fold(0.0, f64::max))];
     rig.end().map(|()| rows)
