@@ -22,12 +22,15 @@ const SECURITY: [&str; 6] = [
     "grpcSignatureMaxAgeMillis",
 ];
 
-/// Keys that protect a broker, or the proxy of RocketMQ 5.2 and earlier. Ignoring them would leave the proxy open.
-const FOREIGN_SWITCHES: [(&str, &str); 3] = [
-    ("enableACL", "set authenticationEnabled and authorizationEnabled"),
-    ("aclEnable", "set authenticationEnabled and authorizationEnabled"),
-    ("useTLS", "set tls.enable"),
+/// These keys protect a broker, or the proxy of RocketMQ 5.2 and earlier. Ignoring them would leave the proxy open.
+/// A row has the key, the value that turns it off, and the remedy.
+const FOREIGN_SWITCHES: [(&str, &str, &str); 4] = [
+    ("enableACL", "false", ENABLE_AUTHENTICATION),
+    ("aclEnable", "false", ENABLE_AUTHENTICATION),
+    ("useTLS", "false", "set tls.enable"),
+    (PeerConfig::DIRECTORY_KEY, "", "set the tls.* keys that it stands for; see docs/security.md"),
 ];
+const ENABLE_AUTHENTICATION: &str = "set authenticationEnabled and authorizationEnabled";
 
 /// Limits that a negative value disables, like 0. No other number may be negative.
 const OPTIONAL_LIMITS: [&str; 5] = [
@@ -235,14 +238,10 @@ fn unknown(
     if ping_limits.iter().any(|name| name.eq_ignore_ascii_case(key)) {
         return Ok(Reason::NoEffect { value: value.to_owned() });
     }
-    if key.eq_ignore_ascii_case(PeerConfig::DIRECTORY_KEY) && !value.trim().is_empty() {
-        let remedy = "set the tls.* keys that it stands for; see docs/security.md";
-        return Err(LineError::new(line, format!("{key} is not supported in this file: {remedy}")));
-    }
     let is_authenticating = values.get("authenticationEnabled").is_some_and(|value| value == "true");
-    if let Some((name, remedy)) = FOREIGN_SWITCHES.iter().find(|(name, _)| name.eq_ignore_ascii_case(key))
-        && !value.trim().eq_ignore_ascii_case("false")
-        && !(is_authenticating && *name != "useTLS")
+    if let Some((_, off, remedy)) = FOREIGN_SWITCHES.iter().find(|(name, ..)| name.eq_ignore_ascii_case(key))
+        && !value.trim().eq_ignore_ascii_case(off)
+        && !(is_authenticating && *remedy == ENABLE_AUTHENTICATION)
     {
         return Err(LineError::new(line, format!("{key} is not supported: {remedy}")));
     }
@@ -423,7 +422,7 @@ mod tests {
             ("{\"auth\": {\"AuthenticationEnabled\": true}}", "line 1: unknown key auth contains"),
             ("{\"tlsTestModeEnabled\": false}", "line 1: unknown key tlsTestModeEnabled, did you mean"),
             ("{\"auth\": {\"authenticationEnabled\": true}}", "line 1: unknown key auth contains"),
-            ("{\"tls.directory\": \"tls\"}", "line 1: tls.directory is not supported"),
+            ("{'tls.directory': 'tls', authenticationEnabled: true}", "line 1: tls.directory is not supported"),
             ("{\"enableACL\": true}", "line 1: enableACL is not supported"),
         ] {
             let found = parse(text).unwrap_err();
