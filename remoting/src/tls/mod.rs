@@ -24,7 +24,7 @@ use std::{fmt, io};
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use rustls::server::Acceptor;
-use rustls::{ClientConnection, ServerConnection};
+use rustls::{ClientConfig, ClientConnection, ServerConnection};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -112,6 +112,14 @@ impl Tls {
     /// Whether the certificates of other servers are checked.
     pub fn checks_servers(&self) -> bool {
         self.settings.client.as_ref().is_some_and(|client| client.trusted.is_some())
+    }
+
+    /// Returns the configuration of a client that offers HTTP/2 (ALPN), or `None` if clients use no TLS.
+    #[doc(hidden)]
+    pub fn http2_client_config(&self) -> Option<ClientConfig> {
+        let mut config = self.current.lock().client.as_deref()?.clone();
+        config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
+        Some(config)
     }
 
     /// Returns the time limit for the handshake of a connection.
