@@ -61,9 +61,15 @@ pub(super) fn normalize(tree: &Path, epoch: u64) -> Result<(), String> {
 /// Packs the contents of a directory into a tar file. The same contents give the same bytes.
 pub(super) fn archive(directory: &Path, file: &Path, epoch: u64) -> Result<(), String> {
     normalize(directory, epoch)?;
+    output(tar(file).args(names(directory)?).current_dir(directory)).map(drop)
+}
+
+/// Returns a command that creates `file`. The same tree gives the same bytes.
+pub(super) fn tar(file: &Path) -> Command {
     let mut tar = Command::new("tar");
     tar.args(["--create", "--format=ustar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--file"]);
-    output(tar.arg(file).args(names(directory)?).env_remove("TAR_OPTIONS").current_dir(directory)).map(drop)
+    tar.arg(file).env_remove("TAR_OPTIONS");
+    tar
 }
 
 fn create_parent(path: &Path) -> Result<(), String> {

@@ -1,9 +1,8 @@
 //! Packs the staged tree. The same tree gives the same bytes.
 
 use std::env::consts::ARCH;
-use std::process::Command;
 
-use super::{Dist, VERSION};
+use super::{Dist, VERSION, files};
 use crate::cargo::run;
 
 pub(super) fn file_name(architecture: &str) -> String {
@@ -11,11 +10,7 @@ pub(super) fn file_name(architecture: &str) -> String {
 }
 
 pub(super) fn build(dist: &Dist) -> Result<(), String> {
-    run(Command::new("tar")
-        .args(["--create", "--format=ustar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"])
-        .args(["--use-compress-program=gzip --no-name", "--file"])
-        .arg(dist.artifacts.join(file_name(ARCH)))
-        .arg(format!("ferromq-{VERSION}"))
-        .env_remove("TAR_OPTIONS")
+    run(files::tar(&dist.artifacts.join(file_name(ARCH)))
+        .args(["--use-compress-program=gzip --no-name", &format!("ferromq-{VERSION}")])
         .current_dir(&dist.staging))
 }
