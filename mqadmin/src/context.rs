@@ -132,6 +132,11 @@ impl Context {
         self.parse(key)?.ok_or_else(|| self.missing(key))
     }
 
+    /// Reads a whole number from 1 to `max`. `T` is one of the `NonZero` types.
+    pub(crate) fn positive<T: FromStr + Ord + Display>(&self, key: &str, max: T) -> Result<Option<T>, Failure> {
+        self.read(key, &format!("a number from 1 to {max}"), |value| value.parse().ok().filter(|number| *number <= max))
+    }
+
     /// Reads `true` or `false`. Java reads every other word as false; only those that mean it are accepted.
     pub(crate) fn boolean(&self, key: &str) -> Result<Option<bool>, Failure> {
         self.read(key, "true or false", |value| match value.to_ascii_lowercase().as_str() {

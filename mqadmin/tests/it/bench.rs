@@ -53,6 +53,10 @@ async fn a_rejection_or_a_crash_ends_the_load() {
     let mut cluster = Cluster::builder().key("maxMessageSize", 2000).start().await;
     let (mqadmin, address) = (cluster.mqadmin(), cluster.addr(0).to_string());
     assert_has(&mqadmin.exits(1, "bench --duration 1h --size 5000").await.stderr, &[&address, "MESSAGE_ILLEGAL"]);
+    for option in ["rate", "concurrency", "connections", "threads", "queues"] {
+        let output = mqadmin.exits(2, &format!("bench --{option} 0")).await;
+        assert_has(&output.stderr, &[option, "expected a number from 1 to"]);
+    }
     assert!(!mqadmin.ok("topicList").await.stdout.contains("mqadmin-bench"));
 
     let end = cluster.log_range(0).await.end;

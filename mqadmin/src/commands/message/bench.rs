@@ -1,6 +1,6 @@
 //! Measures throughput and latency on a temporary topic.
 
-use std::num::{NonZeroU8, NonZeroU16, NonZeroUsize};
+use std::num::{NonZeroU8, NonZeroU16, NonZeroU32, NonZeroUsize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -54,15 +54,16 @@ impl Options {
         if body_size < Stamp::SIZE_BYTES {
             return Err(context.invalid("size", "at least 8 bytes"));
         }
-        let count = |key| context.parse::<NonZeroU16>(key).map(|count| count.map(|count| usize::from(count.get())));
+        let count =
+            |key| context.positive(key, NonZeroU16::MAX).map(|count| count.map(|count| usize::from(count.get())));
         let load = Load {
             duration: context.duration("duration")?.unwrap_or(Duration::from_secs(10)),
             concurrency: count("concurrency")?.unwrap_or(64).min(MAX_IN_FLIGHT_BYTES / body_size),
-            rate: context.parse("rate")?,
+            rate: context.positive("rate", NonZeroU32::MAX)?,
         };
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let default_threads = at_least_one(DEFAULT_CONNECTIONS.min(cores / 2));
-        let threads = context.parse::<NonZeroU8>("threads")?.map_or(default_threads, NonZeroUsize::from);
+        let threads = context.positive("threads", NonZeroU8::MAX)?.map_or(default_threads, NonZeroUsize::from);
         Ok(Options {
             load,
             body_size,
@@ -83,7 +84,7 @@ struct Report {
 
 async fn bench(context: &Context) -> Result<(), Failure> {
     let options = Options::read(context)?;
-    let queues = context.parse::<NonZeroU8>("queues")?.map_or(4, NonZeroU8::get);
+    let queues = context.positive("queues", NonZeroU8::MAX)?.map_or(4, NonZeroU8::get);
     let admin = context.admin()?;
     let cluster =
         match (context.get("c"), Vec::from_iter(admin.cluster().await?.cluster_addr_table.into_keys()).as_slice()) {

@@ -32,7 +32,7 @@ pub(super) const CONSUME_MESSAGE: Command =
 
 async fn consume(context: &Context) -> Result<(), Failure> {
     let (admin, topic) = (context.admin()?, context.required("t")?);
-    let count = context.parse::<NonZeroU32>("c")?.map_or(128, |count| i64::from(count.get()));
+    let count = context.positive("c", NonZeroU32::MAX)?.map_or(128, |count| i64::from(count.get()));
     let times = [context.time("s")?, context.time("e")?];
     if times.iter().flatten().any(|time| *time > admin::time::now()) || !times.iter().flatten().is_sorted() {
         return Err(Failure::usage("-s and -e must be in the past, and -s not after -e"));
