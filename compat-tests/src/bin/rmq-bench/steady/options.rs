@@ -36,6 +36,9 @@ pub(crate) struct Options {
     /// Messages per second, instead of each load's own rate
     #[structopt(long, parse(try_from_str = parse_positive))]
     rate: Option<NonZeroU32>,
+    /// Scripts for 0.5.0 may pass this option, which affects none of these loads
+    #[structopt(long = "max-rate", hidden = true, parse(try_from_str = parse_positive))]
+    _max_rate: Option<NonZeroU32>,
     /// GiB of each broker's disk
     #[structopt(long, default_value = "12", parse(try_from_str = parse_positive))]
     pub(super) disk_gib: NonZeroU32,
@@ -125,7 +128,8 @@ impl ServerOptions {
 
 fn parse_load(name: &str) -> Result<Load, String> {
     let load = LOADS.into_iter().find(|load| load.name == name);
-    load.ok_or_else(|| format!("the loads are {}", LOADS.map(|load| load.name).join(", ")))
+    let names = LOADS.map(|load| load.name).join(", ");
+    load.ok_or_else(|| format!("the loads are {names}; the command `capacity` finds the highest rate"))
 }
 
 fn parse_server(name: &str) -> Result<Contender, String> {
@@ -157,7 +161,7 @@ mod tests {
     #[test]
     fn rounds_alternate_the_servers_that_can_run_a_load() {
         assert_eq!(
-            plan("--loads sync,grpc --servers floor,kafka,java --rounds 2").unwrap(),
+            plan("--loads sync,grpc --servers floor,kafka,java --rounds 2 --max-rate 9").unwrap(),
             "sync java, sync floor, grpc java, sync floor, sync java, grpc java"
         );
     }
