@@ -9,7 +9,7 @@ const MASTER: usize = 0;
 const SLAVE: usize = 1;
 
 /// Sends one more message, which the master acknowledges only after the slave has it, and reads all of them.
-async fn send_and_check(cluster: &Cluster, sent: &mut Vec<&str>, body: &'static str) {
+async fn send_and_check<'a>(cluster: &Cluster, sent: &mut Vec<&'a str>, body: &'a str) {
     assert_eq!(cluster.wait_until_all_in_sync().await, MASTER);
     cluster.client(MASTER).send("T", 0, "", body).await;
     sent.push(body);
@@ -74,4 +74,21 @@ fn java_5_1_4_mixes_with_ferromq() {
 #[ignore = "slow"]
 fn the_last_release_mixes_with_ferromq() {
     block_on(replace_each_server(ServerKind::Release.into()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_last_release_replicates_with_tls_in_both_directions() {
+    // The body needs many TLS records.
+    let body = "x".repeat(200_000);
+    for released in [MASTER, SLAVE] {
+        block_on(async {
+            let builder = Cluster::builder().replicas(2).key("tls.enable", true);
+            let cluster =
+                builder.implementation_of(Program::Broker, released, ServerKind::Release.into()).start().await;
+            cluster.create_topic(requests::create_topic("T", 1), [0]).await;
+            send_and_check(&cluster, &mut Vec::new(), &body).await;
+            assert!(!cluster.log(SLAVE).contains("without encryption"));
+        });
+    }
 }
