@@ -57,6 +57,7 @@ impl Drop for Monitor {
         let has_failed = std::thread::panicking();
         if !has_failed {
             self.check();
+            assert_eq!(self.watch.ended(), None, "the watch has missed changes of pods:\n{}", self.watch.log());
         }
         for file in entries(&saved_logs()) {
             let log = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();

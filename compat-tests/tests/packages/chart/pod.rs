@@ -11,7 +11,7 @@ use test_support::HttpClient;
 use super::release::service_name;
 use super::{api, node};
 use crate::host::output;
-use crate::json::items;
+use crate::json::{items, number};
 
 const METRICS_PORT: u16 = 5557;
 const HTTP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +37,12 @@ impl Pod<'_> {
         let pod = self.object();
         pod["metadata"].get("deletionTimestamp").is_none()
             && items(&pod["status"]["conditions"]).any(|it| it["type"] == "Ready" && it["status"] == "True")
+    }
+
+    /// Returns the time within which failed probes make the pod unready.
+    pub fn readiness_timeout(self) -> Duration {
+        let probe = &self.object()["spec"]["containers"][0]["readinessProbe"];
+        Duration::from_secs(number(&probe["periodSeconds"])) * (number::<u32>(&probe["failureThreshold"]) + 1)
     }
 
     pub fn is_pending(self) -> bool {

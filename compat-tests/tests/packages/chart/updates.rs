@@ -1,7 +1,7 @@
 //! Rolling updates and Services while pods are not ready.
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use compat_tests::harness::sdk::{Client, Kind, Sdk};
 use compat_tests::harness::{Mqadmin, until};
@@ -171,6 +171,11 @@ fn grpc_consumers_connect_while_all_disks_of_a_replica_group_are_full() {
         output(Command::new("fallocate").args(["--length", "512M"]).arg(disk.join("filler")));
         cluster.until("full disks", || BROKERS.iter().all(|pod| Pod(pod).get("/ready").contains("disk")));
         assert_eq!(BROKERS.map(|pod| Pod(pod).get("/ready?for=service")), ["ok\n"; 3]);
+        let probed = Instant::now() + Pod(BROKERS[0]).readiness_timeout();
+        cluster.until("the kubelet's probes", || {
+            assert_eq!(BROKERS.map(|pod| Pod(pod).is_ready()), [true; 3]);
+            Instant::now() > probed
+        });
         // A replica group cannot record a pop then. Its consumers stay connected, and continue once there is room.
         let consumer = grpc_client(Kind::Simple);
         let receive = || consumer.try_receive(Duration::from_secs(10));
