@@ -95,9 +95,7 @@ impl Context {
 
     /// Returns the brokers of [`Context::target`], in the order of Java's set of their addresses.
     pub(crate) async fn brokers(&self, replicas: Replicas) -> Result<Vec<Broker>, Failure> {
-        let brokers = self.admin()?.brokers(&self.target()?, replicas).await?;
-        let by_name = java::hash_order(brokers, |broker| java::hash(&broker.name));
-        Ok(java::hash_order(by_name, |broker| java::hash(&broker.address)))
+        Ok(java::address_set_order(self.admin()?.brokers(&self.target()?, replicas).await?))
     }
 
     /// Whether an option is given.

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt::Display;
 
+use admin::Broker;
 use remoting::body::fastjson;
 use remoting::body::message_queue::MessageQueue;
 use serde::Serialize;
@@ -32,6 +33,11 @@ pub(crate) fn hash_order_with_capacity<T>(
         (hash ^ (hash >> 16)) as usize % buckets
     });
     items
+}
+
+/// Orders brokers as Java's set of their addresses. Java fills that set from the set of their names.
+pub(crate) fn address_set_order(brokers: Vec<Broker>) -> Vec<Broker> {
+    hash_order(hash_order(brokers, |broker| hash(&broker.name)), |broker| hash(&broker.address))
 }
 
 /// As [`hash_order`], for the entries of a map with string keys.
@@ -132,4 +138,18 @@ pub(crate) fn json<T: Serialize + ?Sized>(value: &T) -> Result<String, Failure> 
 /// Formats a value as fastjson's pretty format does, with tabs.
 pub(crate) fn pretty_json<T: Serialize + ?Sized>(value: &T) -> Result<String, Failure> {
     Ok(String::from_utf8_lossy(&fastjson::to_vec_pretty(value).map_err(Failure::new)?).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_order_brokers_whose_addresses_share_a_bucket() {
+        let broker =
+            |name: &str, port: u16| Broker { name: name.to_owned(), ..Broker::at(format!("127.0.0.1:{port}")) };
+        for (port, first) in [(10912, "broker-a"), (10922, "broker-b")] {
+            assert_eq!(address_set_order(vec![broker("broker-a", 10911), broker("broker-b", port)])[0].name, first);
+        }
+    }
 }

@@ -69,7 +69,7 @@ async fn epochs(context: &Context) -> Result<(), Failure> {
         None => context.target()?,
     };
     let admin = context.admin()?;
-    let brokers = java::hash_order(admin.brokers(&target, Replicas::All).await?, |broker| java::hash(&broker.address));
+    let brokers = java::address_set_order(admin.brokers(&target, Replicas::All).await?);
     let outcomes = admin.each(brokers, |broker| async move { admin.epochs(&broker.address).await }).await;
     emit_round(context, &outcomes, |out| {
         for (broker, EpochEntryCache { cluster_name, broker_name, broker_id, epoch_list, .. }) in outcomes.successes() {

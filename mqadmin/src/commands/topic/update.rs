@@ -208,7 +208,7 @@ async fn update_perm(context: &Context) -> Result<(), Failure> {
         }
         Ok(PermChange { old_perm: old.perm, config })
     };
-    let outcomes = admin.each(java::hash_order(brokers, |broker| java::hash(&broker.address)), change).await;
+    let outcomes = admin.each(java::address_set_order(brokers), change).await;
     context.emit_each(&outcomes, |out, broker, PermChange { old_perm, config }| {
         if context.has("b") && *old_perm == perm {
             return outln!(out, "new perm equals to the old one!");
