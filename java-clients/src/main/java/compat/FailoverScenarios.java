@@ -83,7 +83,7 @@ final class FailoverScenarios {
             });
         }
         context.closing(consumer::shutdown);
-        consumer.start();
+        Startup.run(consumer, consumer::start);
     }
 
     private static void configure(Context context, ClientConfig client, String name) {

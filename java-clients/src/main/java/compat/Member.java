@@ -16,7 +16,6 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
-import org.apache.rocketmq.client.ClientConfig;
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.MessageSelector;
@@ -26,7 +25,6 @@ import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.exception.MQClientException;
-import org.apache.rocketmq.client.impl.MQClientManager;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
@@ -39,7 +37,6 @@ import org.apache.rocketmq.common.message.MessageQueue;
 public final class Member {
     private static final long PROCESSING_MILLIS = 20;
     private static final int WORKER_THREADS = 8;
-    private static final int START_TIMEOUT_MILLIS = 60_000;
 
     private final String name;
     private final String nameServer;
@@ -72,7 +69,7 @@ public final class Member {
     private void loadClasses() throws MQClientException, InterruptedException {
         DefaultMQProducer producer = new DefaultMQProducer("warm-up");
         producer.setNamesrvAddr(nameServer);
-        producer.setMqClientApiTimeout(START_TIMEOUT_MILLIS);
+        producer.setMqClientApiTimeout(Startup.TIMEOUT_MILLIS);
         producer.start();
         while (true) {
             try {
@@ -85,14 +82,6 @@ public final class Member {
             }
         }
         producer.shutdown();
-    }
-
-    /** Starts a client with a long request timeout, because a cold JVM on a busy machine would fail with the default. */
-    private static void start(ClientConfig client, Starter starter) throws MQClientException {
-        int timeout = client.getMqClientApiTimeout();
-        client.setMqClientApiTimeout(START_TIMEOUT_MILLIS);
-        starter.start();
-        MQClientManager.getInstance().getOrCreateMQClientInstance(client).getClientConfig().setMqClientApiTimeout(timeout);
     }
 
     private void execute(String[] words) {
@@ -152,7 +141,7 @@ public final class Member {
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });
         }
-        start(consumer, consumer::start);
+        Startup.run(consumer, consumer::start);
         return consumer::shutdown;
     }
 
@@ -163,7 +152,7 @@ public final class Member {
         consumer.setInstanceName(id);
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.setConsumeThreadMin(WORKER_THREADS);
-        consumer.setAwaitTerminationMillisWhenShutdown(START_TIMEOUT_MILLIS);
+        consumer.setAwaitTerminationMillisWhenShutdown(Startup.TIMEOUT_MILLIS);
         consumer.subscribe(workerTopic, "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
             try {
@@ -174,7 +163,7 @@ public final class Member {
             record("CONSUMED", id, new String(messages.get(0).getBody(), StandardCharsets.UTF_8));
             return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
         });
-        start(consumer, consumer::start);
+        Startup.run(consumer, consumer::start);
         return consumer::shutdown;
     }
 
@@ -188,7 +177,7 @@ public final class Member {
         consumer.setConsumeTimestamp(timestamp(words[3]));
         consumer.setAllocateMessageQueueStrategy(new Allocation(words[6]));
         consumer.subscribe(topic, words[5]);
-        start(consumer, consumer::start);
+        Startup.run(consumer, consumer::start);
         AtomicBoolean isRunning = new AtomicBoolean(true);
         // A poll commits the messages of earlier polls, so one thread must both poll and process.
         Thread poller = new Thread(() -> {
@@ -239,10 +228,6 @@ public final class Member {
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
-    }
-
-    private interface Starter {
-        void start() throws MQClientException;
     }
 
     /** The default allocation, except that it can keep to one broker until a second member has joined. */
