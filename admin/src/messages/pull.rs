@@ -31,8 +31,6 @@ impl PullRequest<'_> {
     }
 
     pub(crate) fn command(&self, queue: &QueueRoute) -> Command {
-        const SUSPEND: i32 = 1 << 1;
-        const HAS_SUBSCRIPTION: i32 = 1 << 2;
         let header = PullMessage {
             bname: Some(queue.broker.as_str().into()),
             consumer_group: self.group.into(),
@@ -40,7 +38,7 @@ impl PullRequest<'_> {
             queue_id: queue.id,
             queue_offset: self.offset,
             max_msg_nums: self.max_messages,
-            sys_flag: HAS_SUBSCRIPTION | if self.wait.is_zero() { 0 } else { SUSPEND },
+            sys_flag: PullMessage::HAS_SUBSCRIPTION | if self.wait.is_zero() { 0 } else { PullMessage::SUSPEND },
             commit_offset: Some(0),
             suspend_timeout_millis: Some(time::millis(self.wait)),
             subscription: Some(self.tags.into()),

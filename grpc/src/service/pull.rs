@@ -21,9 +21,6 @@ use crate::proto::pull_message_response::Content;
 use crate::proto::{self, Code, PullMessageResponse, Status};
 use crate::{Caller, Error};
 
-/// Flags of a pull: it may wait for messages, and contains its subscription.
-const SUSPEND: i32 = 1 << 1;
-const SUBSCRIPTION: i32 = 1 << 2;
 /// A Java broker looks for expired pulls only this often.
 const POLLING_SCAN_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -48,7 +45,7 @@ impl Service {
             queue_id: queue.id,
             queue_offset: offset,
             max_msg_nums: request.batch_size,
-            sys_flag: if timeout.is_zero() { SUBSCRIPTION } else { SUBSCRIPTION | SUSPEND },
+            sys_flag: PullMessage::HAS_SUBSCRIPTION | if timeout.is_zero() { 0 } else { PullMessage::SUSPEND },
             commit_offset: Some(0),
             suspend_timeout_millis: Some(i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX)),
             subscription: Some(filter.expression.into()),

@@ -25,6 +25,19 @@ header! {
     }
 }
 
+/// These constants are the bits of `sys_flag`.
+impl PullMessage<'_> {
+    /// The broker commits `commit_offset`.
+    #[doc(hidden)]
+    pub const COMMIT: i32 = 1;
+    /// The pull may wait for messages.
+    #[doc(hidden)]
+    pub const SUSPEND: i32 = 1 << 1;
+    /// The request contains its subscription.
+    #[doc(hidden)]
+    pub const HAS_SUBSCRIPTION: i32 = 1 << 2;
+}
+
 header! {
     /// The next offset to pull, and the queue's minimum and maximum offset.
     pub struct PullMessageResponse: strict {

@@ -16,7 +16,6 @@ use remoting::header::PullMessage;
 use remoting::server::{Cx, Outcome};
 use remoting::{Reply, ResponseCode};
 
-use super::request::COMMIT;
 use super::{Page, Puller, Rejection, Request, Subscription};
 use crate::access::filter::{Filter, TagFilter};
 
@@ -34,7 +33,7 @@ impl ClientHints {
     pub(super) fn of(header: &PullMessage<'_>) -> ClientHints {
         ClientHints {
             filters_by_tags: header.sub_version > Some(0) && header.expression_type.as_deref() == Some("TAG"),
-            is_clustering: header.sys_flag & COMMIT != 0,
+            is_clustering: header.sys_flag & PullMessage::COMMIT != 0,
         }
     }
 }

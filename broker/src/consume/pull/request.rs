@@ -6,9 +6,6 @@ use remoting::server::ConnHandle;
 
 use crate::access::filter::Filter;
 
-/// The flag of a pull whose `commitOffset` is valid.
-pub(super) const COMMIT: i32 = 1;
-
 /// A read of a queue for a consumer group.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {

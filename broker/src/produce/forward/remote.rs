@@ -215,15 +215,13 @@ impl EscapeBridge {
         group: &str,
         (topic, queue_id, offset): (&str, i32, i64),
     ) -> Result<Option<Bytes>, EscapeError> {
-        /// The request has an expression.
-        const HAS_SUBSCRIPTION: i32 = 1 << 2;
         let header = PullMessage {
             consumer_group: group.into(),
             topic: topic.into(),
             queue_id,
             queue_offset: offset,
             max_msg_nums: 1,
-            sys_flag: HAS_SUBSCRIPTION,
+            sys_flag: PullMessage::HAS_SUBSCRIPTION,
             commit_offset: Some(0),
             suspend_timeout_millis: Some(0),
             subscription: Some("*".into()),

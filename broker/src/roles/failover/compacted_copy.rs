@@ -8,6 +8,7 @@ use std::time::Duration;
 use config::system_names::TOOLS_GROUP;
 use program::off_worker;
 use remoting::body::fastjson;
+use remoting::header::PullMessage;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::{Deserialize, Serialize};
 use store::record::RecordView;
@@ -16,8 +17,6 @@ use super::{MetadataSync, SyncError};
 use crate::metadata::tables::attributes;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The bit of a pull's `sysFlag` which says that it has a subscription.
-const HAS_SUBSCRIPTION: i32 = 4;
 const PULL_BATCH_SIZE: i32 = 32;
 
 /// A compacted queue with messages before the start of a commit log.
@@ -98,7 +97,7 @@ impl MetadataSync {
             Method::CompactedLog => Command::request(RequestCode::GET_COMPACTED_LOG),
             Method::Pull => {
                 let pull = Command::request(RequestCode::PULL_MESSAGE).field("consumerGroup", TOOLS_GROUP);
-                let pull = pull.field("maxMsgNums", PULL_BATCH_SIZE).field("sysFlag", HAS_SUBSCRIPTION);
+                let pull = pull.field("maxMsgNums", PULL_BATCH_SIZE).field("sysFlag", PullMessage::HAS_SUBSCRIPTION);
                 let pull = pull.field("subscription", "*").field("expressionType", "TAG").field("subVersion", 0);
                 pull.field("commitOffset", 0).field("suspendTimeoutMillis", 0)
             }
