@@ -3,9 +3,9 @@
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use remoting::RequestCode;
+use remoting::{RequestCode, ResponseCode};
 use test_support::{S3Server, block_on};
 use tokio::io::AsyncWriteExt;
 
@@ -19,6 +19,7 @@ const SENDS_IN_FLIGHT: u64 = 128;
 /// A template has this placeholder for each number that changes.
 const NUMBER: &str = "00000000";
 const RELAY_BUFFER_BYTES: usize = 256 << 10;
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An object in the bucket.
 pub(super) struct Object {
@@ -78,12 +79,19 @@ async fn read_queues(broker: &str, reader: usize, messages_per_queue: u64) -> io
     let (queue_place, offset_place) = (template.place("queueId"), template.place("queueOffset"));
     let (mut client, mut bytes) = (Client::connect(broker).await?, 0);
     let mut queues: Vec<_> = (0..QUEUES).skip(reader).step_by(READERS).map(|queue| (queue, 0)).collect();
+    let mut last_success = Instant::now();
     while !queues.is_empty() {
         for (queue, offset) in &mut queues {
             template.set(queue_place, NUMBER.len(), *queue);
             template.set(offset_place, NUMBER.len(), *offset);
             client.push(&mut template);
-            client.call(|body| *offset += records(body, |record| bytes += record.len())).await?;
+            match client.call(|body| *offset += records(body, |record| bytes += record.len())).await {
+                // The tier was too slow for this pull. Like a consumer, the reader retries it later.
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy && last_success.elapsed() < RETRY_TIMEOUT => {
+                }
+                Err(error) => return Err(error),
+                Ok(()) => last_success = Instant::now(),
+            }
         }
         queues.retain(|(_, offset)| *offset < messages_per_queue);
     }
@@ -173,6 +181,9 @@ impl Client {
         while self.pending > 0 {
             let check = |answer: Answer<'_>| match answer.code() {
                 0 => receive(answer.body),
+                code if code == i64::from(ResponseCode::SYSTEM_BUSY.0) => {
+                    result = Err(io::ErrorKind::ResourceBusy.into())
+                }
                 code => result = Err(io::Error::other(format!("a request has failed with code {code}"))),
             };
             self.pending -= self.answers.read(&mut self.socket, check).await?;
