@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
 use compat_tests::harness::{Connection, Frame};
 use hdrhistogram::Histogram;
-use remoting::tls::{ClientSettings, Settings, Tls};
+use remoting::tls::{ClientSettings, Settings, Tls, TlsError};
 use remoting::{Command, RequestCode};
 use serde_json::{Map, Value, json};
 use structopt::StructOpt;
@@ -192,8 +192,7 @@ impl Counters {
 /// The connection to the broker fails.
 pub fn run(options: &Options) -> Result<(), Box<dyn std::error::Error>> {
     if options.tls {
-        let settings = Settings { client: Some(ClientSettings::default()), ..Settings::default() };
-        let _ = TLS.set(Tls::open(settings)?);
+        let _ = TLS.set(client_tls()?);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let figures = LocalSet::new().block_on(&runtime, one(options))?;
@@ -323,6 +322,11 @@ pub(crate) async fn all(tasks: Vec<JoinHandle<std::io::Result<()>>>) -> std::io:
         task.await.map_err(std::io::Error::other)??;
     }
     Ok(())
+}
+
+/// The clients accept any certificate, because the servers of a benchmark have self-signed ones.
+pub(crate) fn client_tls() -> Result<Tls, TlsError> {
+    Tls::open(Settings { client: Some(ClientSettings::default()), ..Settings::default() })
 }
 
 pub(crate) async fn connect(broker: &str) -> std::io::Result<TcpStream> {

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use admin::load::{Generator, Load, Outcome, RemotingDriver};
 use admin::{Admin, Credentials, Settings};
-use remoting::tls::{self, ClientSettings, Tls};
 use test_support::block_on;
 
 use super::{Error, Layout, Options};
@@ -149,8 +148,7 @@ impl<'a> Testbed<'a> {
     fn remoting_settings(&self, name_server: &str) -> Result<Settings, Error> {
         let mut settings = Settings { timeout: RESPONSE_TIMEOUT, ..Settings::new(name_server) };
         if self.layout.variant == Variant::TlsAndAcls {
-            let tls = Tls::open(tls::Settings { client: Some(ClientSettings::default()), ..tls::Settings::default() })?;
-            settings.tls = Some(Arc::new(tls));
+            settings.tls = Some(Arc::new(crate::load::client_tls()?));
             settings.credentials = Some(Credentials::new(APPLICATION_USER.0, APPLICATION_USER.1));
         }
         Ok(settings)
