@@ -2,7 +2,7 @@
 
 use compat_tests::harness::{ServerKind, java_servers};
 use test_cluster::Implementation::{self, FerroMq, Java};
-use test_cluster::{Cluster, Program, requests};
+use test_cluster::{Cluster, Program, mutual_tls_keys, requests};
 use test_support::block_on;
 
 const MASTER: usize = 0;
@@ -83,12 +83,22 @@ fn the_last_release_replicates_with_tls_in_both_directions() {
     let body = "x".repeat(200_000);
     for released in [MASTER, SLAVE] {
         block_on(async {
-            let builder = Cluster::builder().replicas(2).key("tls.enable", true);
-            let cluster =
-                builder.implementation_of(Program::Broker, released, ServerKind::Release.into()).start().await;
+            // With these keys, both brokers reject replication without TLS.
+            let builder = Cluster::builder().replicas(2).keys(&mutual_tls_keys()).key("peerCertificateRequired", true);
+            let builder = builder.implementation_of(Program::Broker, released, ServerKind::Release.into());
+            let mut cluster = builder.without_starting_brokers().await;
+            cluster.name_server().set_keys(&mutual_tls_keys());
+            cluster.name_server().restart().await;
+            cluster.broker(MASTER).start().await;
+            cluster.broker(SLAVE).start().await;
             cluster.create_topic(requests::create_topic("T", 1), [0]).await;
-            send_and_check(&cluster, &mut Vec::new(), &body).await;
-            assert!(!cluster.log(SLAVE).contains("without encryption"));
+            let mut sent = Vec::new();
+            send_and_check(&cluster, &mut sent, &body).await;
+            for broker in [SLAVE, MASTER] {
+                cluster.broker(broker).kill();
+                cluster.broker(broker).start().await;
+                send_and_check(&cluster, &mut sent, &body).await;
+            }
         });
     }
 }
