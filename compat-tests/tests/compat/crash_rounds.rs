@@ -4,6 +4,7 @@
 use std::process::Command;
 
 use compat_tests::harness::binaries::supports_injection;
+use compat_tests::harness::java_servers;
 
 fn rounds(flush: &str) {
     run(&format!("--rounds 15 --longest 150 --producers 3 --flush {flush}"));
@@ -47,6 +48,8 @@ fn two_secured_groups_survive_the_other_faults_of_a_half_alive_host() {
 #[test]
 #[ignore = "slow"]
 fn java_clients_leave_a_half_alive_host_of_two_secured_groups() {
+    // The test checks recovery times, so no Java server of another test may take its CPU time.
+    let _permits = java_servers(usize::MAX);
     // The network namespaces of the test reach no Maven repository.
     compat_tests::harness::maven::grpc_client();
     let faults = "--fault CutFromMachines,SlowDisk,Deaf --hit master --rounds 3 --longest 100 --seed 1";
