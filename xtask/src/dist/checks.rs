@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::options::Options;
 use super::{Dist, files};
-use crate::cargo::{cargo, run, target};
+use crate::cargo::{built, cargo, run, target};
 use crate::debian::Unpacker;
 use crate::packages::{Tools, not_on_path};
 use crate::{conda, java, python, skips};
@@ -52,19 +52,19 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     let dist = Dist::build(&options)?;
     // An interrupted run may have left its list.
     skips::take();
-    // With `--workspace` cargo chooses the features of `cargo xtask test`, and reuses its build.
-    let passes = |arguments: &str, rest: &[String]| {
-        let mut tests = cargo();
-        tests.args(arguments.split(' ')).args(rest).env("PATH", &path);
-        tests.env("FERROMQ_ENGINE_TOOLS", &engine).envs(skips::variable());
+    let passes = |tests: &mut Command| {
+        tests.env("PATH", &path).env("FERROMQ_ENGINE_TOOLS", &engine).envs(skips::variable());
         tests.env("FERROMQ_ARTIFACTS", &dist.artifacts).env("FERROMQ_BIN_DIR", dist.tree.join("ferromq"));
-        run(&mut tests).inspect_err(|message| eprintln!("{message}")).is_ok()
+        run(tests).inspect_err(|message| eprintln!("{message}")).is_ok()
     };
-    let mut has_passed = passes("test --locked --workspace --test packages -- --ignored", &options.rest);
+    // With `--workspace` cargo chooses the features of `cargo xtask test`, and reuses its build.
+    let test = ["test", "--locked", "--workspace", "--test"];
+    let mut has_passed = passes(cargo().args(test).args(["packages", "--", "--ignored"]).args(&options.rest));
     if options.rest.is_empty() {
         // The optimized program is not the one that `cargo xtask test` has run.
-        has_passed &= passes("test --locked --workspace --test compat", &[]);
-        has_passed &= passes("run --locked --release --package compat-tests --bin rmq-crash", &[]);
+        has_passed &= passes(cargo().args(test).arg("compat"));
+        // Cargo has built this program for the tests above.
+        has_passed &= passes(&mut built("rmq-crash"));
     }
     skips::print(&skips::take());
     Ok(has_passed)
