@@ -422,6 +422,7 @@ mod tests {
             ("{\"auth\": {\"AuthenticationEnabled\": true}}", "line 1: unknown key auth contains"),
             ("{\"tlsTestModeEnabled\": false}", "line 1: unknown key tlsTestModeEnabled, did you mean"),
             ("{\"auth\": {\"authenticationEnabled\": true}}", "line 1: unknown key auth contains"),
+            ("{'tls.directory': 'tls'}", "line 1: tls.directory is not supported"),
             ("{'tls.directory': 'tls', authenticationEnabled: true}", "line 1: tls.directory is not supported"),
             ("{\"enableACL\": true}", "line 1: enableACL is not supported"),
         ] {
