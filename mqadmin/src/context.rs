@@ -130,7 +130,7 @@ impl Context {
         self.parse(key)?.ok_or_else(|| self.missing(key))
     }
 
-    /// Reads a whole number from 1 to `max`. `T` is one of the `NonZero` types.
+    /// The option must be a whole number from 1 to `max`. `T` is one of the `NonZero` types.
     pub(crate) fn positive<T: FromStr + Ord + Display>(&self, key: &str, max: T) -> Result<Option<T>, Failure> {
         self.read(key, &format!("a number from 1 to {max}"), |value| value.parse().ok().filter(|number| *number <= max))
     }

@@ -35,7 +35,7 @@ pub(crate) fn hash_order_with_capacity<T>(
     items
 }
 
-/// Orders brokers as Java's set of their addresses. Java fills that set from the set of their names.
+/// Java lists brokers in the order of a set of their addresses, which it fills from the set of their names.
 pub(crate) fn address_set_order(brokers: Vec<Broker>) -> Vec<Broker> {
     hash_order(hash_order(brokers, |broker| hash(&broker.name)), |broker| hash(&broker.address))
 }

@@ -114,7 +114,7 @@ impl Tls {
         self.settings.client.as_ref().is_some_and(|client| client.trusted.is_some())
     }
 
-    /// Returns the configuration of a client that offers HTTP/2 (ALPN), or `None` if clients use no TLS.
+    /// A client with this configuration offers HTTP/2 (ALPN). The result is `None` if clients use no TLS.
     #[doc(hidden)]
     pub fn http2_client_config(&self) -> Option<ClientConfig> {
         let mut config = self.current.lock().client.as_deref()?.clone();

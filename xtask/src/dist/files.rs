@@ -64,7 +64,7 @@ pub(super) fn archive(directory: &Path, file: &Path, epoch: u64) -> Result<(), S
     output(tar(file).args(names(directory)?).current_dir(directory)).map(drop)
 }
 
-/// Returns a command that creates `file`. The same tree gives the same bytes.
+/// The command creates `file`. The same tree gives the same bytes.
 pub(super) fn tar(file: &Path) -> Command {
     let mut tar = Command::new("tar");
     tar.args(["--create", "--format=ustar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--file"]);

@@ -39,7 +39,7 @@ impl Pod<'_> {
             && items(&pod["status"]["conditions"]).any(|it| it["type"] == "Ready" && it["status"] == "True")
     }
 
-    /// Returns the time within which failed probes make the pod unready.
+    /// Failed probes make the pod unready within this time.
     pub fn readiness_timeout(self) -> Duration {
         let probe = &self.object()["spec"]["containers"][0]["readinessProbe"];
         Duration::from_secs(number(&probe["periodSeconds"])) * (number::<u32>(&probe["failureThreshold"]) + 1)

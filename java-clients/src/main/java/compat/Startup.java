@@ -11,7 +11,7 @@ final class Startup {
     private Startup() {
     }
 
-    /** Starts a client with a long request timeout, and then restores its own timeout. */
+    /** The client starts with a long request timeout, and then gets its own timeout back. */
     static void run(ClientConfig client, Starter starter) throws MQClientException {
         int timeout = client.getMqClientApiTimeout();
         client.setMqClientApiTimeout(TIMEOUT_MILLIS);
