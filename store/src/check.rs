@@ -31,6 +31,16 @@ pub fn was_last_used_by_java(root: &Path) -> bool {
     matches!(Checkpoint::open_read_only(&root.join("checkpoint")), Ok(Some(checkpoint)) if !checkpoint.has_fingerprints())
 }
 
+/// A store needs no migration if FerroMQ was the last broker that ran on it.
+///
+/// Java leaves the checkpoint unchanged for about a minute after its startup. Until then, only its `abort` file shows that
+/// it has run. FerroMQ's first release writes the same `abort` file as Java, but no recovery point.
+pub(crate) fn was_last_used_by_ferromq(root: &Path) -> Result<bool, StoreError> {
+    let Some(checkpoint) = Checkpoint::open_read_only(&root.join("checkpoint"))? else { return Ok(false) };
+    let has_java_abort_file = AbortFile::new(root).read()?.is_some_and(|stop| stop.crc_from.is_none());
+    Ok(checkpoint.has_fingerprints() && (checkpoint.recovery_point.get() == 0 || !has_java_abort_file))
+}
+
 /// Checks that the store's directories are writable, or can be created.
 ///
 /// # Errors

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use config::MessageStoreConfig;
 use config::store_layout;
 
-use super::{entries, failure};
+use super::{entries, failure, was_last_used_by_ferromq};
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
 use crate::error::StoreError;
@@ -34,7 +34,7 @@ pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(
         check_restored_log(config)?;
     }
     if let Some((dir, start)) = dledger_log(&root)? {
-        if !is_ours && start >= end.unwrap_or(0) {
+        if start >= end.unwrap_or(0) && !was_last_used_by_ferromq(&root)? {
             let what = "cannot read this DLedger log, which has the store's messages. Convert it with `store-ctl \
                         from-dledger STORE NEW` and set storePathRootDir=NEW; see docs/migration.md";
             return Err(failure(dir, io::ErrorKind::Unsupported, what.to_owned()));

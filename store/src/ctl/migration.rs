@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use super::{CtlError, import};
-use crate::checkpoint::Checkpoint;
+use crate::check::was_last_used_by_ferromq;
 use crate::error::{StoreError, io_error};
 use crate::rocksdb_queues::{MESSAGE_DATABASE, read_message_family};
 use crate::timer::{Marks, RocksDbTimers};
@@ -19,7 +19,7 @@ const LAST_OFFSET: &[u8] = b"lastOffsetPy";
 /// # Errors
 /// RocksDB has open transactions, or tables that were not imported, or cannot be read.
 pub fn check_migration(root: &Path) -> Result<(), StoreError> {
-    if Checkpoint::open_read_only(&root.join("checkpoint"))?.is_some_and(|checkpoint| checkpoint.has_fingerprints()) {
+    if was_last_used_by_ferromq(root)? {
         return Ok(());
     }
     check_databases(root).map_err(|error| match error {

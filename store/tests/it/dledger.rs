@@ -205,3 +205,25 @@ fn scheduled_messages_and_transactions_in_rocksdb_are_rejected() {
         assert_eq!(std::fs::read_dir(member.to.path()).unwrap().count(), 0);
     }
 }
+
+/// After a rollback, Java runs for a minute before it changes FerroMQ's checkpoint.
+#[test]
+fn data_of_java_is_found_before_its_first_checkpoint() {
+    let (member, rocksdb) = (Member::unpack("dledger_mixed_n0"), Golden::unpack("rocksdb_transaction"));
+    let earlier = Member::unpack("dledger_basic_n0");
+    earlier.convert(earlier.to.path()).unwrap();
+    let roots = [member.golden.root(), rocksdb.root()];
+    let findings = || ctl::check(&member.store_dir(&roots[0]), &mut Vec::new()).unwrap();
+    let expected = findings();
+    for root in &roots {
+        std::fs::copy(earlier.to.path().join("checkpoint"), root.join("checkpoint")).unwrap();
+    }
+    // RocketMQ 4 leaves the file empty, and RocketMQ 5 writes its process id.
+    for (abort, is_of_java) in [("", true), ("4711", true), ("4711\ncrc-from 0", false)] {
+        roots.iter().for_each(|root| std::fs::write(root.join("abort"), abort).unwrap());
+        let startup = store::check::files(&member.golden.options().config.load());
+        assert_eq!(startup.is_err_and(|error| error.to_string().contains("from-dledger")), is_of_java, "{abort:?}");
+        assert_eq!(ctl::check_migration(&roots[1]).is_err(), is_of_java, "{abort:?}");
+        assert_eq!(findings() == expected, is_of_java, "{abort:?}");
+    }
+}

@@ -55,7 +55,7 @@ impl Golden {
         Some(path)
     }
 
-    fn options(&self) -> StoreOptions {
+    pub fn options(&self) -> StoreOptions {
         let mut config = MessageStoreConfig::default();
         for line in self.conf.lines() {
             if let Some((key, value)) = line.split_once('=') {
