@@ -38,7 +38,7 @@ impl PullRequest<'_> {
             queue_id: queue.id,
             queue_offset: self.offset,
             max_msg_nums: self.max_messages,
-            sys_flag: PullMessage::HAS_SUBSCRIPTION | if self.wait.is_zero() { 0 } else { PullMessage::SUSPEND },
+            sys_flag: PullMessage::SUBSCRIPTION_FLAG | if self.wait.is_zero() { 0 } else { PullMessage::SUSPEND_FLAG },
             commit_offset: Some(0),
             suspend_timeout_millis: Some(time::millis(self.wait)),
             subscription: Some(self.tags.into()),

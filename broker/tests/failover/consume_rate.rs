@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use futures_util::future::join_all;
+use remoting::header::PullMessage;
 use remoting::{Command, ResponseCode};
 use test_cluster::requests::{self, create_group, set};
 use test_cluster::responses::{number, records};
@@ -14,7 +15,7 @@ const QUEUES: i32 = 4;
 const BACKLOG_PER_QUEUE: usize = 100;
 const LONG_POLL_MILLIS: i32 = 60_000;
 /// The pull may wait, and contains its subscription.
-const SUSPEND_WITH_SUBSCRIPTION: i32 = 6;
+const SUSPEND_WITH_SUBSCRIPTION: i32 = PullMessage::SUSPEND_FLAG | PullMessage::SUBSCRIPTION_FLAG;
 
 async fn start() -> Cluster {
     let cluster = Cluster::builder().proxies(1).start().await;

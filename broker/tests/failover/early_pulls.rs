@@ -1,5 +1,6 @@
 //! Pulls of push consumers around a start or a restart, when they arrive before the heartbeat with their subscription.
 
+use remoting::header::PullMessage;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::json;
 use test_cluster::requests::{self, set, without};
@@ -7,9 +8,6 @@ use test_cluster::responses::{number, records};
 use test_cluster::{Cluster, TestClient};
 
 use crate::subscriptions::heartbeat;
-
-const COMMIT: i32 = 1;
-const SUSPEND: i32 = 2;
 
 /// Starts a broker and a proxy. The topic `T` has the messages `a`, `b` and `c`, each with its body as its tag.
 async fn start() -> Cluster {
@@ -68,7 +66,7 @@ async fn an_unfiltered_long_poll_is_repeated_after_a_heartbeat() {
     let cluster = start().await;
     let client = cluster.client(0);
     let long_poll = |offset| {
-        let pull = set(set(pull("TAG", 100), "queueOffset", offset), "sysFlag", SUSPEND);
+        let pull = set(set(pull("TAG", 100), "queueOffset", offset), "sysFlag", PullMessage::SUSPEND_FLAG);
         set(pull, "suspendTimeoutMillis", 60_000)
     };
     let waiting = client.write(long_poll(3)).await;
@@ -92,7 +90,7 @@ async fn the_limits_of_a_group_apply_before_its_heartbeat() {
     let client = cluster.client(0);
     client.ok(requests::create_group("G", r#","consumeBroadcastEnable":false"#)).await;
     assert_eq!(client.call(pull("TAG", 100)).await.code, ResponseCode::SUBSCRIPTION_NOT_EXIST.0, "it may broadcast");
-    let committing = set(pull("TAG", 100), "sysFlag", COMMIT);
+    let committing = set(pull("TAG", 100), "sysFlag", PullMessage::COMMIT_OFFSET_FLAG);
     assert_eq!(bodies(&client, committing.clone()).await, "abc");
     let fields = [("group", "G"), ("topic", "T"), ("readable", "false")];
     client.ok(requests::request(RequestCode::UPDATE_AND_GET_GROUP_FORBIDDEN, &fields)).await;
@@ -149,7 +147,7 @@ async fn messages_count_as_lag_before_the_first_commit() {
 async fn a_stopping_broker_responds_to_waiting_pulls() {
     let mut cluster = start().await;
     let client = cluster.client(0);
-    let long_poll = set(set(pull("TAG", 100), "queueOffset", 3), "sysFlag", SUSPEND);
+    let long_poll = set(set(pull("TAG", 100), "queueOffset", 3), "sysFlag", PullMessage::SUSPEND_FLAG);
     let waiting = client.write(set(long_poll, "suspendTimeoutMillis", 60_000)).await;
     // The broker handles the requests of a connection in their order.
     client.max_offset("T", 0).await;

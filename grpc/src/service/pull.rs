@@ -45,7 +45,7 @@ impl Service {
             queue_id: queue.id,
             queue_offset: offset,
             max_msg_nums: request.batch_size,
-            sys_flag: PullMessage::HAS_SUBSCRIPTION | if timeout.is_zero() { 0 } else { PullMessage::SUSPEND },
+            sys_flag: PullMessage::SUBSCRIPTION_FLAG | if timeout.is_zero() { 0 } else { PullMessage::SUSPEND_FLAG },
             commit_offset: Some(0),
             suspend_timeout_millis: Some(i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX)),
             subscription: Some(filter.expression.into()),

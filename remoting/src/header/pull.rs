@@ -29,13 +29,13 @@ header! {
 impl PullMessage<'_> {
     /// The broker commits `commit_offset`.
     #[doc(hidden)]
-    pub const COMMIT: i32 = 1;
+    pub const COMMIT_OFFSET_FLAG: i32 = 1;
     /// The pull may wait for messages.
     #[doc(hidden)]
-    pub const SUSPEND: i32 = 1 << 1;
+    pub const SUSPEND_FLAG: i32 = 1 << 1;
     /// The request contains its subscription.
     #[doc(hidden)]
-    pub const HAS_SUBSCRIPTION: i32 = 1 << 2;
+    pub const SUBSCRIPTION_FLAG: i32 = 1 << 2;
 }
 
 header! {

@@ -20,7 +20,7 @@ use crate::consume::shared_groups::SharedGroups;
 
 /// The flags of a pull that neither waits nor commits an offset.
 pub(super) fn without_effects(sys_flag: i32) -> i32 {
-    sys_flag & !(PullMessage::SUSPEND | PullMessage::COMMIT)
+    sys_flag & !(PullMessage::SUSPEND_FLAG | PullMessage::COMMIT_OFFSET_FLAG)
 }
 
 impl Puller {
@@ -34,7 +34,7 @@ impl Puller {
     pub(crate) fn needs_master(&self, header: &PullMessage<'_>) -> bool {
         let queue = self.parts.store.queue(&header.topic, header.queue_id);
         let offsets = queue.map_or(0..=0, |queue| queue.min_offset()..=queue.max_offset());
-        header.sys_flag & PullMessage::COMMIT != 0
+        header.sys_flag & PullMessage::COMMIT_OFFSET_FLAG != 0
             || !offsets.contains(&header.queue_offset)
             || self.parts.store.check_restored(&header.topic, header.queue_id).is_err()
             || !self.parts.topics.contains(&header.topic)
@@ -52,8 +52,8 @@ impl Puller {
         principal: &dyn Fn() -> Principal,
     ) -> Outcome {
         let mut request = request_of(cx, header, lite);
-        let suspends = header.sys_flag & PullMessage::SUSPEND != 0;
-        let mut commit_offset = header.commit_offset.filter(|_| header.sys_flag & PullMessage::COMMIT != 0);
+        let suspends = header.sys_flag & PullMessage::SUSPEND_FLAG != 0;
+        let mut commit_offset = header.commit_offset.filter(|_| header.sys_flag & PullMessage::COMMIT_OFFSET_FLAG != 0);
         let mut logical = None;
         if let Some(mapping) = self.parts.static_topics.find(request.topic, header.lo) {
             match self.locate(&mut request, &mut commit_offset, header, mapping) {
@@ -179,7 +179,7 @@ impl Puller {
 
 /// The request without its frame.
 fn request_of<'a>(cx: &Cx<'_>, header: &'a PullMessage<'_>, lite: bool) -> Request<'a> {
-    let subscription = match header.sys_flag & PullMessage::HAS_SUBSCRIPTION != 0 {
+    let subscription = match header.sys_flag & PullMessage::SUBSCRIPTION_FLAG != 0 {
         true => Subscription::Expression {
             text: header.subscription.as_deref().unwrap_or_default(),
             kind: header.expression_type.as_deref(),

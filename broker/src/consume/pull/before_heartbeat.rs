@@ -33,7 +33,7 @@ impl ClientHints {
     pub(super) fn of(header: &PullMessage<'_>) -> ClientHints {
         ClientHints {
             filters_by_tags: header.sub_version > Some(0) && header.expression_type.as_deref() == Some("TAG"),
-            is_clustering: header.sys_flag & PullMessage::COMMIT != 0,
+            is_clustering: header.sys_flag & PullMessage::COMMIT_OFFSET_FLAG != 0,
         }
     }
 }

@@ -96,14 +96,16 @@ impl Puller {
         }
         checked.group_pulls.state.note_shared_pull(now_millis());
         let timeout =
-            header.suspend_timeout_millis.filter(|_| header.sys_flag & PullMessage::SUSPEND != 0).unwrap_or(0);
+            header.suspend_timeout_millis.filter(|_| header.sys_flag & PullMessage::SUSPEND_FLAG != 0).unwrap_or(0);
         let shared_pull = SharedPull {
             topic: &checked.topic,
             group: &checked.group,
             queue_id: request.queue_id,
             offset: request.offset,
             // A client omits the flag for the offset 0, which is a commit like any other here.
-            commit: header.commit_offset.filter(|offset| *offset == 0 || header.sys_flag & PullMessage::COMMIT != 0),
+            commit: header
+                .commit_offset
+                .filter(|offset| *offset == 0 || header.sys_flag & PullMessage::COMMIT_OFFSET_FLAG != 0),
             max_messages: request.wanted_messages(),
             filter: &checked.filter,
             timeout: Duration::from_millis(u64::try_from(timeout).unwrap_or(0)),

@@ -221,7 +221,7 @@ impl EscapeBridge {
             queue_id,
             queue_offset: offset,
             max_msg_nums: 1,
-            sys_flag: PullMessage::HAS_SUBSCRIPTION,
+            sys_flag: PullMessage::SUBSCRIPTION_FLAG,
             commit_offset: Some(0),
             suspend_timeout_millis: Some(0),
             subscription: Some("*".into()),

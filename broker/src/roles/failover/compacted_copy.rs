@@ -97,7 +97,7 @@ impl MetadataSync {
             Method::CompactedLog => Command::request(RequestCode::GET_COMPACTED_LOG),
             Method::Pull => {
                 let pull = Command::request(RequestCode::PULL_MESSAGE).field("consumerGroup", TOOLS_GROUP);
-                let pull = pull.field("maxMsgNums", PULL_BATCH_SIZE).field("sysFlag", PullMessage::HAS_SUBSCRIPTION);
+                let pull = pull.field("maxMsgNums", PULL_BATCH_SIZE).field("sysFlag", PullMessage::SUBSCRIPTION_FLAG);
                 let pull = pull.field("subscription", "*").field("expressionType", "TAG").field("subVersion", 0);
                 pull.field("commitOffset", 0).field("suspendTimeoutMillis", 0)
             }

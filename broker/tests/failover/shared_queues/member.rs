@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use remoting::header::PullMessage;
 use remoting::{Command, Language, RequestCode, ResponseCode};
 use serde_json::{Value, json};
 use test_cluster::TestClient;
@@ -13,8 +14,6 @@ use tokio::task::JoinHandle;
 pub const GROUP: &str = "G";
 pub const TOPIC: &str = "T";
 pub const RETRY_TOPIC: &str = "%RETRY%G";
-const COMMIT_FLAG: i32 = 1;
-const SUSPEND_FLAG: i32 = 2;
 
 /// A topic and a queue id.
 pub type Queue = (&'static str, i32);
@@ -103,14 +102,18 @@ impl Member {
         }
         let Cache { next, commit, .. } = self.caches[&queue];
         let pull = without(requests::pull(GROUP, topic, id, next, ""), "subscription");
-        let pull = set(set(pull, "sysFlag", if commit > 0 { COMMIT_FLAG } else { 0 }), "commitOffset", commit);
+        let pull = set(
+            set(pull, "sysFlag", if commit > 0 { PullMessage::COMMIT_OFFSET_FLAG } else { 0 }),
+            "commitOffset",
+            commit,
+        );
         Ok(set(set(pull, "subVersion", 100), "maxMsgNums", 4))
     }
 
     /// Sends a long poll, and returns its opaque when the broker has handled it.
     pub async fn begin_long_poll(&mut self, queue: Queue) -> i32 {
         let pull = self.next_pull(queue).await.unwrap();
-        let flags = number(&pull, "sysFlag") | i64::from(SUSPEND_FLAG);
+        let flags = number(&pull, "sysFlag") | i64::from(PullMessage::SUSPEND_FLAG);
         let opaque = self.client.write(set(set(pull, "sysFlag", flags), "suspendTimeoutMillis", 60_000)).await;
         // The broker handles the requests of a connection in their order.
         self.client.max_offset(queue.0, queue.1).await;

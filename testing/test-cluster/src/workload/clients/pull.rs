@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use remoting::body::lock::LockBatchResult;
+use remoting::header::PullMessage;
 use remoting::{Command, RequestCode, ResponseCode};
 use serde_json::{Value, json};
 use store::record::RecordView;
@@ -20,7 +21,7 @@ use crate::workload::{Consumer, FoundMessage, GroupId, Workload};
 
 pub(super) const DEAD_LETTER_GROUP: &str = "DeadLetters";
 /// The flags of a pull that waits for messages and carries its subscription.
-const SUSPEND_WITH_SUBSCRIPTION: i32 = 6;
+const SUSPEND_WITH_SUBSCRIPTION: i32 = PullMessage::SUSPEND_FLAG | PullMessage::SUBSCRIPTION_FLAG;
 const LONG_POLLING_TIME: Duration = Duration::from_mins(1);
 /// Short enough for an orderly consumer to renew its lock in time.
 const ORDERLY_POLLING_TIME: Duration = Duration::from_secs(5);
