@@ -3,6 +3,7 @@
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use remoting::{RequestCode, ResponseCode};
@@ -57,12 +58,21 @@ pub(super) async fn send(broker: &str, messages: u64, body_bytes: usize) -> io::
     Ok(())
 }
 
-/// Returns the bytes per second, when each reader goes round its share of the queues.
-pub(super) fn read_topic(broker: &str, messages_per_queue: u64) -> io::Result<f64> {
-    in_parallel(|reader| block_on(read_queues(broker, reader, messages_per_queue)))
+/// The result of [`read_topic`].
+pub(super) struct TopicRead {
+    pub(super) bytes_per_second: f64,
+    /// The broker has rejected this many pulls as busy.
+    pub(super) retried_pulls: u64,
 }
 
-async fn read_queues(broker: &str, reader: usize, messages_per_queue: u64) -> io::Result<f64> {
+/// Each reader pulls from its share of the queues in turn.
+pub(super) fn read_topic(broker: &str, messages_per_queue: u64) -> io::Result<TopicRead> {
+    let retries = AtomicU64::new(0);
+    let bytes_per_second = in_parallel(|reader| block_on(read_queues(broker, reader, messages_per_queue, &retries)))?;
+    Ok(TopicRead { bytes_per_second, retried_pulls: retries.into_inner() })
+}
+
+async fn read_queues(broker: &str, reader: usize, messages_per_queue: u64, retries: &AtomicU64) -> io::Result<f64> {
     let fields = [
         ("consumerGroup", "G"),
         ("topic", TOPIC),
@@ -88,6 +98,7 @@ async fn read_queues(broker: &str, reader: usize, messages_per_queue: u64) -> io
             match client.call(|body| *offset += records(body, |record| bytes += record.len())).await {
                 // The tier was too slow for this pull. Like a consumer, the reader retries it later.
                 Err(error) if error.kind() == io::ErrorKind::ResourceBusy && last_success.elapsed() < RETRY_TIMEOUT => {
+                    retries.fetch_add(1, Ordering::Relaxed);
                 }
                 Err(error) => return Err(error),
                 Ok(()) => last_success = Instant::now(),
