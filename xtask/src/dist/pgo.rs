@@ -4,8 +4,9 @@
 use std::path::{Path, PathBuf};
 
 use super::files;
-use crate::cargo::{cargo, run, target};
+use crate::cargo::{built, run, target};
 use crate::conda::LLVM_PROFDATA;
+use crate::steps;
 
 /// The arguments of `rmq-bench` for the training. Code that they do not reach is optimized for size.
 const TRAINING: [&str; 3] = [
@@ -25,10 +26,10 @@ pub(crate) fn compile() -> Result<PathBuf, String> {
     for name in ["mqbroker", "mqnamesrv", "mqcontroller", "mqproxy"] {
         files::link(&instrumented.to_string_lossy(), &programs.join(name))?;
     }
+    // The tests of the packages use the same build.
+    steps::binaries(&[])?;
     for arguments in TRAINING {
-        let mut bench = cargo();
-        bench.args(["run", "--locked", "--package", "compat-tests", "--bin", "rmq-bench", "--"]);
-        run(bench.args(arguments.split(' ')).env("FERROMQ_BIN_DIR", &programs))?;
+        run(built("rmq-bench").args(arguments.split(' ')).env("FERROMQ_BIN_DIR", &programs))?;
     }
     run(merge.args(["merge", "--output"]).arg(&profile).arg(&raw))?;
     build(&directory, "profile-use", &profile)
