@@ -95,6 +95,8 @@ pub(super) fn walk(
                     let next = next_intact(file.file(), file.base..file.end(), offset..file.end(), checksums);
                     offset = next.map_err(|source| read_error(&file.path, source))?.unwrap_or(file.end());
                     corrupt.range.end = offset;
+                    // The search may have found records that a running broker has appended since the buffer was read.
+                    reader = Reader::new(file);
                 }
             }
             walked.end = pending.as_ref().map_or(offset, |(_, corrupt)| corrupt.range.start);
@@ -173,7 +175,58 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::write_blank;
+    use crate::record::{NewRecord, Version, crc32, write_blank};
+
+    fn append_record(file: &File, offset: u64) -> u64 {
+        let host = "127.0.0.1:1".parse().unwrap();
+        let record = NewRecord {
+            version: Version::V1,
+            body_crc: crc32(b"body"),
+            queue_id: 0,
+            flag: 0,
+            queue_offset: 0,
+            phys_offset: offset as i64,
+            sys_flag: 0,
+            born_timestamp: 1,
+            born_host: host,
+            store_timestamp: 2,
+            store_host: host,
+            reconsume_times: 0,
+            prepared_transaction_offset: 0,
+            body: b"body",
+            topic: "orders",
+            properties: b"TAGS\x01a\x02",
+            crc_property: false,
+        };
+        let mut bytes = vec![0; record.encoded_len()];
+        record.encode(&mut bytes);
+        file.write_all_at(&bytes, offset).unwrap();
+        offset + bytes.len() as u64
+    }
+
+    /// The kernel counts the bytes that this thread has read.
+    fn bytes_read() -> u64 {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
+    }
+
+    #[test]
+    fn records_that_are_appended_during_the_walk_need_only_one_search() {
+        const LEN: u64 = 4 * BLOCK_LEN;
+        let dir = tempfile::tempdir().unwrap();
+        let file = File::create(dir.path().join("00000000000000000000")).unwrap();
+        file.set_len(LEN).unwrap();
+        let end = append_record(&file, 0);
+        let (files, before) = (LogFile::all(&[dir.path().to_owned()]).unwrap(), bytes_read());
+        let walked = walk(&files, Checksums::Body, 0, |offset, _| {
+            assert_eq!(offset, 0);
+            (0..100).fold(end, |offset, _| append_record(&file, offset));
+            Ok(())
+        });
+        let (walked, read) = (walked.unwrap(), bytes_read() - before);
+        assert_eq!((walked.end, walked.corrupt.len()), (end, 0));
+        assert!(read < 3 * LEN, "the walk has read {read} bytes");
+    }
 
     #[test]
     fn the_search_finds_an_entry_at_the_edges_of_blocks_and_windows() {
