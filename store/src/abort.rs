@@ -18,6 +18,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use config::replace::{Step, replace_with};
 use parking_lot::Mutex;
 use platform::boot_id;
 
@@ -74,19 +75,21 @@ impl AbortFile {
         let before = self.content()?.unwrap_or_default();
         let boot = boot_id().map(|id| format!("\nboot {id}")).unwrap_or_default();
         let text = format!("{}{boot}\ncrc-from {log_end}", std::process::id());
+        let watch = |step: Step<'_>| {
+            let is_renamed = matches!(step, Step::Renamed(..));
+            failpoint::tell(Event::of_replacement(step, text.as_bytes()));
+            if is_renamed { failpoint::hit(Point::AbortDir) } else { Ok(()) }
+        };
         let write = || {
-            failpoint::hit(Point::AbortBackup)?;
-            std::fs::write(self.path.with_extension("bak"), before)?;
+            // On a full disk, the new file takes the block of the old backup, and the backup that of the old file.
+            let backup = self.path.with_extension("bak");
+            File::create(&backup)?;
             failpoint::hit(Point::AbortWrite)?;
-            let mut file = File::create(&self.path)?;
-            failpoint::tell(Event::Created(&self.path));
-            file.write_all(text.as_bytes())?;
-            failpoint::tell(Event::Syncing(&file, 0, text.len() as u64));
-            file.sync_all()?;
-            failpoint::tell(Event::Synced(&file));
-            *self.created.lock() = Some(file);
-            failpoint::hit(Point::AbortDir)?;
-            sync_parent(&self.path)
+            // A crash must not leave an empty file, because that looks like the file of a Java broker.
+            replace_with(&self.path, |file| file.write_all(text.as_bytes()), watch)?;
+            *self.created.lock() = Some(OpenOptions::new().append(true).open(&self.path)?);
+            failpoint::hit(Point::AbortBackup)?;
+            std::fs::write(backup, before)
         };
         write().map_err(|source| self.io(source))
     }
@@ -174,7 +177,7 @@ mod tests {
         assert!(dir.path().join("abort.bak").exists());
     }
 
-    /// Java and older versions write a number only. A loss of power may leave any part of the text.
+    /// Java and the first release write only a number. After a power loss, earlier releases may leave any part of the text.
     #[test]
     fn what_others_leave_says_nothing() {
         let dir = tempfile::tempdir().unwrap();
@@ -184,6 +187,16 @@ mod tests {
             let found = abort.read().unwrap().unwrap();
             assert!(!found.is_of_this_boot() && found.crc_from.is_none() && !found.sync_failed, "{found:?}");
         }
+    }
+
+    #[test]
+    fn the_previous_file_stays_until_the_new_one_is_complete() {
+        let dir = tempfile::tempdir().unwrap();
+        let abort = AbortFile::new(dir.path());
+        abort.create(77).unwrap();
+        std::fs::create_dir(dir.path().join("abort.tmp")).unwrap();
+        assert!(abort.create(78).is_err());
+        assert_eq!(abort.read().unwrap().unwrap().crc_from, Some(77));
     }
 
     #[test]

@@ -10,6 +10,8 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
+use config::replace::Step;
+
 #[cfg(feature = "failpoints")]
 pub use armed::*;
 
@@ -182,6 +184,19 @@ pub enum Event<'a> {
     Removed(&'a Path),
     /// A directory was removed with all that was in it.
     RemovedDir(&'a Path),
+}
+
+impl<'a> Event<'a> {
+    /// Each step of the atomic replacement of a file with `content` is one event.
+    pub(crate) fn of_replacement(step: Step<'a>, content: &[u8]) -> Event<'a> {
+        match step {
+            Step::Created(path) => Event::Created(path),
+            Step::Written(file) => Event::Syncing(file, 0, content.len() as u64),
+            Step::Synced(file) => Event::Synced(file),
+            Step::Renamed(from, to) => Event::Renamed(from, to),
+            Step::SyncedDir(dir) => Event::SyncedDir(dir),
+        }
+    }
 }
 
 /// Fails, or ends the process, when the point is armed.

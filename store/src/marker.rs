@@ -46,13 +46,7 @@ impl Marker {
     pub fn write(&self, content: &[u8]) -> io::Result<()> {
         self.0.parent().map_or(Ok(()), create_dir)?;
         let report = |step: Step<'_>| {
-            failpoint::tell(match step {
-                Step::Created(path) => Event::Created(path),
-                Step::Written(file) => Event::Syncing(file, 0, content.len() as u64),
-                Step::Synced(file) => Event::Synced(file),
-                Step::Renamed(from, to) => Event::Renamed(from, to),
-                Step::SyncedDir(dir) => Event::SyncedDir(dir),
-            });
+            failpoint::tell(Event::of_replacement(step, content));
             Ok(())
         };
         replace_with(&self.0, |file| file.write_all(content), report)
