@@ -12,13 +12,13 @@ use config::setup::{check_directory, check_file};
 
 pub(crate) use self::missing_log::check_log;
 use crate::abort::AbortFile;
-use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
 use crate::compacted::layout::{Sizes, of_kinds};
 use crate::compacted::load::check_sizes;
 use crate::deletions::Deletions;
 use crate::error::{StoreError, io_error};
 use crate::index::Geometry;
+use crate::last_broker::LastBroker;
 use crate::queue::{QueueTable, TableOptions};
 use crate::recovery::LastStop;
 use crate::timer::TimerLog;
@@ -26,19 +26,9 @@ use crate::timer::TimerLog;
 /// The directory in which `store-ctl restore` builds a store, until that is complete.
 pub(crate) const UNFINISHED_RESTORE: &str = "restoring";
 
-/// Whether a Java broker has written the store's checkpoint after any FerroMQ broker.
+/// Whether a Java broker has used the store after any FerroMQ broker.
 pub fn was_last_used_by_java(root: &Path) -> bool {
-    matches!(Checkpoint::open_read_only(&root.join("checkpoint")), Ok(Some(checkpoint)) if !checkpoint.has_fingerprints())
-}
-
-/// A store needs no migration if FerroMQ was the last broker that ran on it.
-///
-/// Java leaves the checkpoint unchanged for about a minute after its startup. Until then, only its `abort` file shows that
-/// it has run. FerroMQ's first release writes the same `abort` file as Java, but no recovery point.
-pub(crate) fn was_last_used_by_ferromq(root: &Path) -> Result<bool, StoreError> {
-    let Some(checkpoint) = Checkpoint::open_read_only(&root.join("checkpoint"))? else { return Ok(false) };
-    let has_java_abort_file = AbortFile::new(root).read()?.is_some_and(|stop| stop.crc_from.is_none());
-    Ok(checkpoint.has_fingerprints() && (checkpoint.recovery_point.get() == 0 || !has_java_abort_file))
+    matches!(LastBroker::read(root), Ok(Some(LastBroker::Java)))
 }
 
 /// Checks that the store's directories are writable, or can be created.

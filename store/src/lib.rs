@@ -65,6 +65,7 @@ pub mod flush;
 pub mod index;
 mod java_guard;
 pub mod json_file;
+mod last_broker;
 mod limits;
 pub mod lmq;
 pub mod lock;

@@ -72,6 +72,7 @@ impl Core {
             root: &root,
             copied,
             stop,
+            abort: left.as_ref(),
             log: &log,
             queues: &queues,
             files,

@@ -13,10 +13,11 @@ use std::path::{Path, PathBuf};
 use config::MessageStoreConfig;
 use config::store_layout;
 
-use super::{entries, failure, was_last_used_by_ferromq};
+use super::{entries, failure};
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
 use crate::error::StoreError;
+use crate::last_broker::LastBroker;
 use crate::queue::{QueueTable, TableOptions};
 use crate::recovery::LastStop;
 use crate::restore_mark::RestoreMark;
@@ -34,7 +35,7 @@ pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(
         check_restored_log(config)?;
     }
     if let Some((dir, start)) = dledger_log(&root)? {
-        if start >= end.unwrap_or(0) && !was_last_used_by_ferromq(&root)? {
+        if start >= end.unwrap_or(0) && LastBroker::read(&root)? != Some(LastBroker::FerroMq) {
             let what = "cannot read this DLedger log, which has the store's messages. Convert it with `store-ctl \
                         from-dledger STORE NEW` and set storePathRootDir=NEW; see docs/migration.md";
             return Err(failure(dir, io::ErrorKind::Unsupported, what.to_owned()));

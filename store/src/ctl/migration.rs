@@ -5,8 +5,8 @@ use std::io;
 use std::path::Path;
 
 use super::{CtlError, import};
-use crate::check::was_last_used_by_ferromq;
 use crate::error::{StoreError, io_error};
+use crate::last_broker::LastBroker;
 use crate::rocksdb_queues::{MESSAGE_DATABASE, read_message_family};
 use crate::timer::{Marks, RocksDbTimers};
 
@@ -19,7 +19,7 @@ const LAST_OFFSET: &[u8] = b"lastOffsetPy";
 /// # Errors
 /// RocksDB has open transactions, or tables that were not imported, or cannot be read.
 pub fn check_migration(root: &Path) -> Result<(), StoreError> {
-    if was_last_used_by_ferromq(root)? {
+    if LastBroker::read(root)? == Some(LastBroker::FerroMq) {
         return Ok(());
     }
     check_databases(root).map_err(|error| match error {

@@ -11,6 +11,7 @@ use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Point};
 use crate::flush::Syncer;
 use crate::index::Index;
+use crate::last_broker::LastBroker;
 use crate::progress::Progress;
 use crate::queue::mark;
 use crate::record::{Checksums, RecordView};
@@ -126,7 +127,8 @@ impl Recovery<'_> {
 
     /// The consume queues in RocksDB, if a Java broker has used the store last and may have written only these.
     fn rocksdb_queues(&self) -> Option<RocksDbQueues> {
-        let database = RocksDbQueues::find(self.root).filter(|_| !self.checkpoint.has_fingerprints())?;
+        let database = RocksDbQueues::find(self.root)
+            .filter(|_| LastBroker::of(self.checkpoint, self.abort) == LastBroker::Java)?;
         tracing::warn!(
             path = %database.directory().display(),
             "the Java broker kept consume queues in RocksDB: all queues are rebuilt from the commit log"

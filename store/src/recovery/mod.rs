@@ -83,6 +83,8 @@ pub(crate) struct Recovery<'a> {
     /// Whether the log is a copy, which may be newer than the topics.
     pub(crate) copied: bool,
     pub(crate) stop: LastStop,
+    /// The content of the `abort` file that the last broker has left.
+    pub(crate) abort: Option<&'a UncleanStop>,
     pub(crate) log: &'a CommitLog,
     pub(crate) queues: &'a QueueTable,
     /// Fingerprints of the queue files and index files before recovery deleted any.

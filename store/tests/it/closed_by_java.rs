@@ -138,6 +138,21 @@ fn an_expired_light_queue_in_rocksdb_keeps_its_next_offset() {
     }
 }
 
+/// After a rollback, Java runs for a minute before it changes FerroMQ's checkpoint.
+#[test]
+fn queues_in_rocksdb_are_found_before_the_first_checkpoint_of_java() {
+    let (dir, before_rollback) = (Dir::golden("rocksdb_lmq"), Dir::golden("rocksdb_lmq"));
+    before_rollback.open().close();
+    fs::copy(before_rollback.path("checkpoint"), dir.path("checkpoint")).unwrap();
+    fs::write(dir.path("abort"), "4711").unwrap();
+    fs::remove_file(dir.log_file(0)).unwrap();
+    assert!(store::check::was_last_used_by_java(&dir.root()));
+    let store = dir.open();
+    assert_eq!(light_queue(&store, "early"), bodies("early", 7..7));
+    assert!(!store::check::was_last_used_by_java(&dir.root()));
+    store.close();
+}
+
 #[test]
 fn the_stale_rocksdb_does_not_bring_back_a_deleted_light_queue() {
     let dir = Dir::golden("rocksdb_lmq");

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use super::member::Member;
 use super::records::Records;
-use crate::check::was_last_used_by_ferromq;
 use crate::ctl::log::LogFile;
 use crate::ctl::scan::Walked;
 use crate::ctl::{CtlError, StoreDir, list};
+use crate::last_broker::LastBroker;
 use crate::record::RecordView;
 
 /// The log of a member.
@@ -17,7 +17,7 @@ impl MemberLog {
     /// Whether a store has a directory `dledger-ID`, and Java has used it last.
     pub(in crate::ctl) fn exists(root: &Path) -> bool {
         let is_log = |dir: &Path| dir.is_dir() && super::files::named(dir).starts_with("dledger-");
-        let is_ours = || was_last_used_by_ferromq(root).unwrap_or(false);
+        let is_ours = || matches!(LastBroker::read(root), Ok(Some(LastBroker::FerroMq)));
         list(root).is_ok_and(|entries| entries.iter().any(|dir| is_log(dir))) && !is_ours()
     }
 
