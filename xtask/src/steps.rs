@@ -217,13 +217,17 @@ fn compat(arguments: &[String]) -> Result<(), String> {
         .args(child::as_runner(slow::TASK)?)
         .args(["--test", COMPAT])
         .args(arguments)
-        // The tests wait most of the time, for clients and for stops of Java brokers.
-        .env("RUST_TEST_THREADS", threads(|processors| processors * 5 / 2))
+        .env("RUST_TEST_THREADS", compat_threads())
         .env("COMPAT_TIMES", times::file("compat"))
         .env("COMPAT_JVMS", &jvms)
         .env("FERROMQ_BIN_DIR", binaries_dir()));
     println!("The tests started {} JVMs.", fs::read_to_string(jvms).unwrap_or_default().lines().count());
     result
+}
+
+/// The compatibility tests wait most of the time, for clients and for Java brokers that shut down.
+pub(crate) fn compat_threads() -> String {
+    threads(|processors| processors * 5 / 2)
 }
 
 /// Returns the number of parallel tests: `usual` of the number of processors, or `RUST_TEST_THREADS`.

@@ -7,8 +7,9 @@ use super::options::Options;
 use super::{Dist, files};
 use crate::cargo::{built, cargo, run, target};
 use crate::debian::Unpacker;
+use crate::level::Level;
 use crate::packages::{Tools, not_on_path};
-use crate::{conda, java, python, skips};
+use crate::{conda, java, preparation, python, skips, steps};
 
 /// Has the schemas of Kubernetes, so that manifests can be validated without a cluster.
 const VALIDATOR: &str = "kubernetes-validate==1.37.0";
@@ -50,6 +51,8 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     path.push(":");
     path.push(provide_validator()?);
     let dist = Dist::build(&options)?;
+    steps::binaries(&[])?;
+    preparation::run(Level::Default)?;
     // An interrupted run may have left its list.
     skips::take();
     let passes = |tests: &mut Command| {
@@ -62,8 +65,7 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     let mut has_passed = passes(cargo().args(test).args(["packages", "--", "--ignored"]).args(&options.rest));
     if options.rest.is_empty() {
         // The optimized program is not the one that `cargo xtask test` has run.
-        has_passed &= passes(cargo().args(test).arg("compat"));
-        // Cargo has built this program for the tests above.
+        has_passed &= passes(cargo().args(test).arg("compat").env("RUST_TEST_THREADS", steps::compat_threads()));
         has_passed &= passes(&mut built("rmq-crash"));
     }
     skips::print(&skips::take());
