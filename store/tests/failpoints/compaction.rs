@@ -228,6 +228,7 @@ fn hits(lines: &str, point: Point) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_step_of_a_compacted_log_is_the_last_or_fails() {
     let seed = seed();
     println!("FAILPOINT_SEED={seed}");

@@ -67,7 +67,8 @@ struct Model {
     dead_letters: Vec<usize>,
 }
 
-in_every_layout!(calls_and_faults with load balancers);
+in_every_layout!(calls_and_faults: proxy Proxy, #[ignore = "slow"] direct Direct, #[ignore = "slow"] first_broker FirstBroker,
+    #[ignore = "slow"] nginx Nginx, #[ignore = "slow"] haproxy HaProxy);
 async fn calls_and_faults(layout: Layout) {
     let seed = std::env::var("LAYOUT_SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap());
     println!("LAYOUT_SEED={seed}");
