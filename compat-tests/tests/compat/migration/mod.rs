@@ -29,16 +29,21 @@ globalWhiteRemoteAddresses:
 ";
 const ACL_1_FLAGS: &str = "--set aclEnable=true --set haAddresses=127.0.0.1";
 
+/// Java 5 can record a commit two batch intervals late. A transaction check in that time stores the message twice,
+/// even without a migration. The short interval ends that time before the next check or the transaction timeout.
+fn java_builder(version: &'static str) -> Builder {
+    let keys = "transactionOpBatchInterval=1000\ntimerPrecisionMs=1000\nregisterNameServerPeriod=10000";
+    Cluster::builder().implementation(Java(version)).keys(keys)
+}
+
 fn builder(version: &'static str) -> Builder {
     // With `haAddresses`, FerroMQ applies the allowlist only to the slave, and checks the clients on the same address.
-    let keys =
-        "registerNameServerPeriod=10000\ntransactionCheckInterval=10000\nhaAddresses=127.0.0.1\nslaveTimeout=2000";
-    Cluster::builder().implementation(Java(version)).plain_acl(ACL_FILE).keys(keys).key("timerPrecisionMs", 1000)
+    let keys = "transactionCheckInterval=10000\nhaAddresses=127.0.0.1\nslaveTimeout=2000";
+    java_builder(version).plain_acl(ACL_FILE).keys(keys)
 }
 
 fn builder_with_acl_2(version: &'static str) -> Builder {
-    let keys = "transactionCheckInterval=5000\ntimerPrecisionMs=1000\nregisterNameServerPeriod=10000";
-    let builder = Cluster::builder().implementation(Java(version)).keys(keys);
+    let builder = java_builder(version).key("transactionCheckInterval", 5000);
     builder.user(APP, &[("Topic:*", "Pub,Sub"), ("Group:*", "Sub")])
 }
 
