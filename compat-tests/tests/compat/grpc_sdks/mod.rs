@@ -59,16 +59,27 @@ fn with_two_masters_directly() {
 #[test]
 #[ignore = "slow"]
 fn with_two_masters_through_nginx_and_mqproxy() {
-    let options = ProxyOptions::new().set("defaultInvisibleTimeMills", 5000);
+    let cluster = Cluster::start(ServerKind::FerroMq, FrontEnd::Nginx, Access::Protected).with_second_master();
+    run_all(&cluster, &current_sdks());
+    cluster.stop();
+}
+
+/// Renewal starts only if the SDK's next receive arrives within the invisible time. The scenarios of [`run_all`] load
+/// an SDK too heavily for a short invisible time, so this test has its own cluster.
+#[test]
+#[ignore = "slow"]
+fn a_slow_listener_keeps_its_message_through_nginx_and_mqproxy() {
+    const INVISIBLE_TIME: Duration = Duration::from_secs(15);
+    let options = ProxyOptions::new().set("defaultInvisibleTimeMills", INVISIBLE_TIME.as_secs() * 1000);
     let cluster =
         Cluster::start_with(ServerKind::FerroMq, FrontEnd::Nginx, Access::Protected, options).with_second_master();
     let runs: Vec<_> = current_sdks().into_iter().map(|sdk| start_slow_listener(&cluster, sdk)).collect();
+    let deadline = Instant::now() + INVISIBLE_TIME + Duration::from_secs(5);
     for (consumer, in_progress) in runs {
-        let again = consumer.callback_within(Duration::from_secs(8));
+        let again = consumer.callback_within(deadline.saturating_duration_since(Instant::now()));
         assert!(again.is_none(), "delivered twice: {again:?}");
         consumer.resolve(&in_progress, Outcome::Success);
     }
-    run_all(&cluster, &current_sdks());
     cluster.stop();
 }
 
