@@ -9,7 +9,7 @@ use crate::cargo::{built, cargo, run, target};
 use crate::debian::Unpacker;
 use crate::level::Level;
 use crate::packages::{Tools, not_on_path};
-use crate::{conda, java, preparation, python, skips, steps};
+use crate::{conda, java, namespaces, preparation, python, skips, steps};
 
 /// Has the schemas of Kubernetes, so that manifests can be validated without a cluster.
 const VALIDATOR: &str = "kubernetes-validate==1.37.0";
@@ -43,6 +43,7 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     let options = Options::parse(arguments)?;
     TOOLS.provide()?;
     java::TOOLS.provide()?;
+    namespaces::TOOLS.provide()?;
     for program in conda::CONTAINER_TOOLS {
         program.provide()?;
     }
