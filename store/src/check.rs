@@ -20,7 +20,6 @@ use crate::error::{StoreError, io_error};
 use crate::index::Geometry;
 use crate::last_broker::LastBroker;
 use crate::queue::{QueueTable, TableOptions};
-use crate::recovery::LastStop;
 use crate::timer::TimerLog;
 
 /// The directory in which `store-ctl restore` builds a store, until that is complete.
@@ -57,7 +56,7 @@ pub fn directories(config: &MessageStoreConfig) -> Result<(), StoreError> {
 pub fn files(config: &MessageStoreConfig) -> Result<(), StoreError> {
     let root = config.root_dir();
     writable([root.join("lock"), root.join("abort"), root.join("abort.bak"), root.join("checkpoint")])?;
-    check_log(config, LastStop::of(AbortFile::new(&root).read()?.as_ref()))?;
+    check_log(config, AbortFile::new(&root).read()?.as_ref())?;
     CommitLog::directories(config).iter().try_for_each(|dir| writable(entries(dir)?))?;
     QueueTable::check_files(&TableOptions::new(&root, config))?;
     if config.message_index_enable {

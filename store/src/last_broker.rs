@@ -10,7 +10,7 @@ use crate::abort::{AbortFile, UncleanStop};
 use crate::checkpoint::Checkpoint;
 use crate::error::StoreError;
 
-/// The software that has used a store last, or that still uses it.
+/// This software has used a store last, or still uses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LastBroker {
     Java,

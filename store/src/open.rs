@@ -23,6 +23,7 @@ use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Point};
 use crate::flush::Syncer;
 use crate::index::{Geometry, Index};
+use crate::last_broker::LastBroker;
 use crate::lock::StoreLock;
 use crate::name_case::NameCase;
 use crate::options::StoreOptions;
@@ -45,7 +46,7 @@ impl Core {
         let abort = AbortFile::new(&root);
         let left = abort.read()?;
         let stop = LastStop::of(left.as_ref());
-        check::check_log(&config, stop)?;
+        check::check_log(&config, left.as_ref())?;
         for dir in config.commit_log_dirs().into_iter().chain([root.join("consumequeue"), root.join("index")]) {
             create_dir(&dir).map_err(|source| io_error(&dir, source))?;
         }
@@ -72,7 +73,7 @@ impl Core {
             root: &root,
             copied,
             stop,
-            abort: left.as_ref(),
+            last_broker: LastBroker::of(&checkpoint, left.as_ref()),
             log: &log,
             queues: &queues,
             files,

@@ -14,6 +14,7 @@ use config::MessageStoreConfig;
 use config::store_layout;
 
 use super::{entries, failure};
+use crate::abort::UncleanStop;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;
 use crate::error::StoreError;
@@ -24,10 +25,11 @@ use crate::restore_mark::RestoreMark;
 use crate::segment::offset_of;
 
 /// Checks the files of the commit log against the configuration and the rest of the store. Nothing is written.
-pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(), StoreError> {
+pub(crate) fn check_log(config: &MessageStoreConfig, abort: Option<&UncleanStop>) -> Result<(), StoreError> {
     let root = config.root_dir();
     let checkpoint = Checkpoint::open_read_only(&root.join("checkpoint"))?;
     let is_ours = checkpoint.as_ref().is_some_and(Checkpoint::has_fingerprints);
+    let last_broker = checkpoint.as_ref().map(|checkpoint| LastBroker::of(checkpoint, abort));
     let (last_dispatched, flush_time) = checkpoint
         .map_or((0, 0), |checkpoint| (checkpoint.logics_phys_offset.get(), checkpoint.physic_msg_timestamp.get()));
     let end = CommitLog::check_files(config, u64::try_from(last_dispatched).unwrap_or(0))?;
@@ -35,7 +37,7 @@ pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(
         check_restored_log(config)?;
     }
     if let Some((dir, start)) = dledger_log(&root)? {
-        if start >= end.unwrap_or(0) && LastBroker::read(&root)? != Some(LastBroker::FerroMq) {
+        if start >= end.unwrap_or(0) && last_broker != Some(LastBroker::FerroMq) {
             let what = "cannot read this DLedger log, which has the store's messages. Convert it with `store-ctl \
                         from-dledger STORE NEW` and set storePathRootDir=NEW; see docs/migration.md";
             return Err(failure(dir, io::ErrorKind::Unsupported, what.to_owned()));
@@ -44,7 +46,7 @@ pub(crate) fn check_log(config: &MessageStoreConfig, stop: LastStop) -> Result<(
     }
     // Old Java versions leave the offset at 0, and a resync resets only the offset.
     let never_flushed = last_dispatched == 0 && (is_ours || flush_time == 0);
-    let lost_in_crash = never_flushed && matches!(stop, LastStop::MachineDown | LastStop::SyncFailed);
+    let lost_in_crash = never_flushed && matches!(LastStop::of(abort), LastStop::MachineDown | LastStop::SyncFailed);
     if end.is_some() || lost_in_crash || store_layout::LOG_REMOVED.path(&root).exists() {
         return Ok(());
     }

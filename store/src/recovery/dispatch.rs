@@ -127,8 +127,7 @@ impl Recovery<'_> {
 
     /// The consume queues in RocksDB, if a Java broker has used the store last and may have written only these.
     fn rocksdb_queues(&self) -> Option<RocksDbQueues> {
-        let database = RocksDbQueues::find(self.root)
-            .filter(|_| LastBroker::of(self.checkpoint, self.abort) == LastBroker::Java)?;
+        let database = RocksDbQueues::find(self.root).filter(|_| self.last_broker == LastBroker::Java)?;
         tracing::warn!(
             path = %database.directory().display(),
             "the Java broker kept consume queues in RocksDB: all queues are rebuilt from the commit log"

@@ -36,6 +36,7 @@ use crate::corruption::{FileKind, Finding, Repair};
 use crate::deletions::Deletions;
 use crate::error::StoreError;
 use crate::index::Index;
+use crate::last_broker::LastBroker;
 use crate::lmq::QUEUE_ID;
 use crate::progress::Progress;
 use crate::queue::{Queue, QueueTable};
@@ -83,8 +84,8 @@ pub(crate) struct Recovery<'a> {
     /// Whether the log is a copy, which may be newer than the topics.
     pub(crate) copied: bool,
     pub(crate) stop: LastStop,
-    /// The content of the `abort` file that the last broker has left.
-    pub(crate) abort: Option<&'a UncleanStop>,
+    /// The caller determines this before recovery changes the checkpoint.
+    pub(crate) last_broker: LastBroker,
     pub(crate) log: &'a CommitLog,
     pub(crate) queues: &'a QueueTable,
     /// Fingerprints of the queue files and index files before recovery deleted any.

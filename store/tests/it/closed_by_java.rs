@@ -4,9 +4,9 @@
 use std::fs;
 
 use store::Store;
-use store::record::RecordView;
+use store::record::{RecordView, properties};
 
-use crate::faults_support::{Dir, Message, messages, zero};
+use crate::faults_support::{Dir, Message, message, messages, zero};
 
 /// Creates a store as a Java broker closes it, and returns its messages.
 fn closed() -> (Dir, Vec<Message>) {
@@ -150,6 +150,25 @@ fn queues_in_rocksdb_are_found_before_the_first_checkpoint_of_java() {
     let store = dir.open();
     assert_eq!(light_queue(&store, "early"), bodies("early", 7..7));
     assert!(!store::check::was_last_used_by_java(&dir.root()));
+    store.close();
+}
+
+/// A crash of an earlier release can leave `abort` empty. RocketMQ 4 does the same, so recovery reads RocksDB again.
+#[test]
+fn an_empty_abort_file_beside_the_stale_rocksdb_keeps_newer_messages_and_offsets() {
+    let dir = Dir::golden("rocksdb_lmq");
+    fs::remove_file(dir.log_file(0)).unwrap();
+    let (store, mut named) = (dir.open(), Vec::new());
+    properties::push(&mut named, "INNER_MULTI_DISPATCH", b"%LMQ%early");
+    store.append(&store.queue_or_create("T", 0), &message(&named, b"early-7")).unwrap();
+    store.dispatch();
+    let long = light_queue(&store, "long");
+    store.close();
+    fs::write(dir.path("abort"), "").unwrap();
+    assert!(store::check::was_last_used_by_java(&dir.root()));
+    let store = dir.open();
+    assert_eq!(light_queue(&store, "early"), bodies("early", 7..8));
+    assert_eq!(light_queue(&store, "long"), long);
     store.close();
 }
 
