@@ -175,31 +175,11 @@ impl<'a> Reader<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{NewRecord, Version, crc32, write_blank};
+    use crate::record::fixture::record;
+    use crate::record::write_blank;
 
     fn append_record(file: &File, offset: u64) -> u64 {
-        let host = "127.0.0.1:1".parse().unwrap();
-        let record = NewRecord {
-            version: Version::V1,
-            body_crc: crc32(b"body"),
-            queue_id: 0,
-            flag: 0,
-            queue_offset: 0,
-            phys_offset: offset as i64,
-            sys_flag: 0,
-            born_timestamp: 1,
-            born_host: host,
-            store_timestamp: 2,
-            store_host: host,
-            reconsume_times: 0,
-            prepared_transaction_offset: 0,
-            body: b"body",
-            topic: "orders",
-            properties: b"TAGS\x01a\x02",
-            crc_property: false,
-        };
-        let mut bytes = vec![0; record.encoded_len()];
-        record.encode(&mut bytes);
+        let bytes = record(offset, b"body");
         file.write_all_at(&bytes, offset).unwrap();
         offset + bytes.len() as u64
     }
@@ -212,10 +192,10 @@ mod tests {
 
     #[test]
     fn records_that_are_appended_during_the_walk_need_only_one_search() {
-        const LEN: u64 = 4 * BLOCK_LEN;
+        const LOG_FILE_BYTES: u64 = 4 * BLOCK_LEN;
         let dir = tempfile::tempdir().unwrap();
         let file = File::create(dir.path().join("00000000000000000000")).unwrap();
-        file.set_len(LEN).unwrap();
+        file.set_len(LOG_FILE_BYTES).unwrap();
         let end = append_record(&file, 0);
         let (files, before) = (LogFile::all(&[dir.path().to_owned()]).unwrap(), bytes_read());
         let walked = walk(&files, Checksums::Body, 0, |offset, _| {
@@ -225,7 +205,7 @@ mod tests {
         });
         let (walked, read) = (walked.unwrap(), bytes_read() - before);
         assert_eq!((walked.end, walked.corrupt.len()), (end, 0));
-        assert!(read < 3 * LEN, "the walk has read {read} bytes");
+        assert!(read < 3 * LOG_FILE_BYTES, "the walk has read {read} bytes");
     }
 
     #[test]

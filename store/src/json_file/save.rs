@@ -100,7 +100,7 @@ impl JsonFile {
         if let Some(directory) = self.path.parent() {
             create_dir(directory).map_err(|source| io_error(directory, source))?;
         }
-        let mut saving = Saving { length: bytes.len() as u64, verdict, stamped: None, backup_crc: None };
+        let mut saving = Saving { content: bytes, verdict, stamped: None, backup_crc: None };
         failpoint::hit(Point::JsonWrite)
             .and_then(|()| {
                 replace_with(&self.path, |file| write_halves(file, bytes), |step| self.replaced(step, &mut saving))
@@ -125,20 +125,22 @@ impl JsonFile {
 
     /// Runs between the steps of a replacement: writes the backup, and hits the points at which tests stop it.
     fn replaced(&self, step: Step<'_>, saving: &mut Saving<'_>) -> io::Result<()> {
+        let content = saving.content;
+        let tell = |step| failpoint::tell(Event::of_replacement(step, content));
         match step {
-            Step::Created(path) => failpoint::tell(Event::Created(path)),
+            Step::Created(_) | Step::SyncedDir(_) => tell(step),
             Step::Written(file) => {
                 saving.stamped = Some(Mtime::stamp(file, SystemTime::now()).and_then(|()| file.metadata()));
                 failpoint::hit(Point::JsonSync)?;
-                failpoint::tell(Event::Syncing(file, 0, saving.length));
+                tell(step);
             }
-            Step::Synced(file) => {
-                failpoint::tell(Event::Synced(file));
+            Step::Synced(_) => {
+                tell(step);
                 saving.backup_crc = self.keep_backup(*saving.verdict)?;
                 failpoint::hit(Point::JsonReplace)?;
             }
-            Step::Renamed(from, to) => {
-                failpoint::tell(Event::Renamed(from, to));
+            Step::Renamed(_, to) => {
+                tell(step);
                 *saving.verdict = None;
                 // The fsync of the directory covers this, so a power loss leaves no outdated copy. An error repeats
                 // when the new copy is written.
@@ -149,7 +151,6 @@ impl JsonFile {
                 }
                 failpoint::hit(Point::JsonDir)?;
             }
-            Step::SyncedDir(dir) => failpoint::tell(Event::SyncedDir(dir)),
         }
         Ok(())
     }
@@ -184,7 +185,7 @@ impl JsonFile {
 
 /// The state of a save between its steps.
 struct Saving<'a> {
-    length: u64,
+    content: &'a [u8],
     verdict: &'a mut Option<Verdict>,
     /// Of the new file, after it has got its modification time.
     stamped: Option<io::Result<Metadata>>,

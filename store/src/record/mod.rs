@@ -3,6 +3,8 @@
 pub mod batch;
 mod crc;
 mod encode;
+#[cfg(test)]
+pub(crate) mod fixture;
 mod layout;
 mod message_id;
 pub mod properties;

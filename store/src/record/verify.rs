@@ -206,35 +206,10 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::{NewRecord, write_blank};
+    use crate::record::fixture::record;
+    use crate::record::write_blank;
 
     const START: u64 = 1 << 20;
-
-    fn record(offset: u64, body: &[u8]) -> Vec<u8> {
-        let host = "127.0.0.1:1".parse().unwrap();
-        let record = NewRecord {
-            version: Version::V1,
-            body_crc: crc32(body),
-            queue_id: 1,
-            flag: 0,
-            queue_offset: 7,
-            phys_offset: offset as i64,
-            sys_flag: 0,
-            born_timestamp: 1,
-            born_host: host,
-            store_timestamp: 2,
-            store_host: host,
-            reconsume_times: 0,
-            prepared_transaction_offset: 0,
-            body,
-            topic: "orders",
-            properties: b"TAGS\x01a\x02",
-            crc_property: true,
-        };
-        let mut bytes = vec![0; record.encoded_len()];
-        record.encode(&mut bytes);
-        bytes
-    }
 
     /// Four records of 512 bytes, each with a forged record in its body, and a blank record.
     fn file() -> Vec<u8> {
