@@ -81,7 +81,8 @@ impl AbortFile {
             if is_renamed { failpoint::hit(Point::AbortDir) } else { Ok(()) }
         };
         let write = || {
-            // On a full disk, the new file takes the block of the old backup, and the backup that of the old file.
+            // This order needs no free block on a full disk. Truncating the backup frees a block for the new file.
+            // The rename then frees the old file's block for the new backup.
             let backup = self.path.with_extension("bak");
             File::create(&backup)?;
             failpoint::hit(Point::AbortWrite)?;

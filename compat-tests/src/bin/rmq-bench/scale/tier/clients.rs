@@ -58,7 +58,7 @@ pub(super) async fn send(broker: &str, messages: u64, body_bytes: usize) -> io::
     Ok(())
 }
 
-/// The result of [`read_topic`].
+/// [`read_topic`] returns these measurements.
 pub(super) struct TopicRead {
     pub(super) bytes_per_second: f64,
     /// The broker has rejected this many pulls as busy.
