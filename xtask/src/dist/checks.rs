@@ -27,12 +27,10 @@ const ENGINE_PACKAGES: [&str; 8] = [
 ];
 
 const TOOLS: Tools = Tools {
-    need: "The tests of the packages need tools for containers, namespaces, Debian packages and systemd units",
+    need: "The tests of the packages need tools for containers, Debian packages and systemd units",
     advice: "They run on Debian and its derivatives, as root.",
-    missing: || {
-        not_on_path(&["buildah", "ip", "lintian", "openssl", "skopeo", "systemd-analyze", "systemd-nspawn", "unshare"])
-    },
-    apt: &[&["buildah", "iproute2", "lintian", "openssl", "skopeo", "systemd", "systemd-container", "util-linux"]],
+    missing: || not_on_path(&["buildah", "lintian", "openssl", "skopeo", "systemd-analyze", "systemd-nspawn"]),
+    apt: &[&["buildah", "lintian", "openssl", "skopeo", "systemd", "systemd-container"]],
     dnf: &[],
     apk: &[],
     brew: &[],
