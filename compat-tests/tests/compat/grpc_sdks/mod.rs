@@ -64,8 +64,8 @@ fn with_two_masters_through_nginx_and_mqproxy() {
     cluster.stop();
 }
 
-/// Renewal starts only if the SDK's next receive arrives within the invisible time. The scenarios of [`run_all`] load
-/// an SDK too heavily for a short invisible time, so this test has its own cluster.
+/// Renewal starts only if the SDK's next receive arrives within the invisible time. The scenarios of [`run_all`] can
+/// delay that request, so only this test uses a short invisible time, on its own cluster.
 #[test]
 #[ignore = "slow"]
 fn a_slow_listener_keeps_its_message_through_nginx_and_mqproxy() {
