@@ -238,7 +238,7 @@ final class CompactionScenarios {
         consumer.subscribe(topic, "*");
         consumer.registerMessageListener((MessageListenerOrderly) (messages, orderly) -> {
             for (MessageExt message : messages) {
-                Long before = reached.put(message.getQueueId(), message.getQueueOffset());
+                Long before = reached.get(message.getQueueId());
                 if (before != null && before >= message.getQueueOffset()) {
                     wrong.add(message.getQueueOffset() + " after " + before);
                 }
@@ -247,6 +247,8 @@ final class CompactionScenarios {
                 } else {
                     values.put(message.getKeys(), text(message));
                 }
+                // The offset is recorded last, because it ends the wait below.
+                reached.put(message.getQueueId(), message.getQueueOffset());
             }
             return ConsumeOrderlyStatus.SUCCESS;
         });
