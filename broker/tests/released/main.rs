@@ -4,6 +4,10 @@
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
+mod consumers;
+#[allow(dead_code)]
+#[path = "../failover/shared_queues/member.rs"]
+mod member;
 mod recording;
 mod shadow;
 mod stores;

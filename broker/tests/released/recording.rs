@@ -64,12 +64,22 @@ pub struct Manifest {
     pub compacted: Option<Compacted>,
     pub open_transactions: Option<OpenTransactions>,
     pub pop: Option<Pop>,
+    pub shared: Option<SharedQueue>,
+    /// The response to a query of `TOPIC/ID@GROUP`, where the group has no offset. With `None` the client chooses.
+    #[serde(default)]
+    pub starts: ByName<Option<i64>>,
+    #[serde(default)]
+    pub members: Vec<BroadcastMember>,
     #[serde(default)]
     pub users: ByName<Permissions>,
     #[serde(default)]
     pub acls: ByName<ByName<Value>>,
     pub controller: Option<ControllerState>,
     pub shadow: Option<Shadow>,
+    /// The plan with which the broker was promoted from a shadow.
+    pub promotion: Option<Value>,
+    /// The end of the confirmed log. The other fields describe the store after a truncation there.
+    pub truncate_at: Option<u64>,
     pub tier: Option<Tier>,
 }
 
@@ -110,6 +120,26 @@ pub struct Pop {
     pub never_popped: Vec<String>,
     pub ordered_topic: String,
     pub ordered_when_due: Vec<String>,
+}
+
+/// The unconsumed messages of the group `G` in the shared queue `T/0`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SharedQueue {
+    pub held: Vec<String>,
+    pub returned: Vec<String>,
+    pub never_pulled: Vec<String>,
+}
+
+/// One client of a group with `consume.mode=BROADCAST`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BroadcastMember {
+    pub client_id: String,
+    pub parent: String,
+    pub topic: String,
+    pub in_flight: Vec<String>,
+    pub never_popped: Vec<String>,
 }
 
 /// What a consumer needs to acknowledge a message.

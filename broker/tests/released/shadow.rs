@@ -4,11 +4,13 @@ use std::path::Path;
 
 use remoting::body::shadow::{PromotionPlan, PromotionStep, SOURCE_SETTINGS_FILE};
 use remoting::{Command, RequestCode, ResponseCode};
+use serde_json::Value;
 use test_cluster::requests::request;
 use test_support::until;
 
-use crate::common::{TestClient, message};
+use crate::common::{TestClient, json, message};
 use crate::recording::Shadow;
+use crate::stores::contains;
 
 /// Replaces the address of the recorded source by a reserved port, on which nothing listens.
 pub fn redirect_source(store: &Path, recorded: &Shadow, port: u16) {
@@ -32,6 +34,12 @@ pub async fn check_and_promote(broker: broker::Running, store: &Path, recorded: 
 
     client.ok(forced(PromotionStep::Commit).field("offset", plan.log.end)).await;
     broker.run_until(until(|| store.join("config/promotion.json").exists())).await.unwrap().0
+}
+
+/// A promoted broker still reports its plan, which names the offset for a truncation of the old master's log.
+pub async fn check_promotion(broker: &TestClient, recorded: &Value) {
+    let plan = json(&broker.ok(request(RequestCode::PROMOTE_SHADOW, &[("step", PromotionStep::Plan.name())])).await);
+    assert!(contains(&plan, recorded), "{plan} is not {recorded}");
 }
 
 fn forced(step: PromotionStep) -> Command {

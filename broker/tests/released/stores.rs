@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 use crate::cluster::{BROKER, Cluster, Files, NAMESRV, SOURCE, commit, pop};
 use crate::common::{TestClient, json, message, number, pull};
 use crate::recording::{self, ByName, Manifest, Message, Permissions, Tier, text};
-use crate::shadow;
+use crate::{consumers, shadow};
 
 const SECOND_MS: i64 = 1_000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;
@@ -123,6 +123,9 @@ impl Store {
             shadow::redirect_source(&dir.path().join("store"), recorded, files.port(SOURCE));
         }
         restore_backup(dir.path());
+        if let Some(offset) = manifest.truncate_at {
+            assert_eq!(store::cut_log(&files.broker_setup().store, offset).unwrap(), offset);
+        }
         Store { archive, manifest, files, cluster: None, dir }
     }
 
@@ -137,6 +140,10 @@ impl Store {
         assert!(findings.is_empty(), "files were rebuilt instead of read: {findings:?}");
         self.check_users().await;
         self.check_pops_in_flight().await;
+        self.check_consumers().await;
+        if let Some(recorded) = &self.manifest.promotion {
+            shadow::check_promotion(&self.admin().await, recorded).await;
+        }
         self.promote_shadow().await;
         self
     }
@@ -144,6 +151,9 @@ impl Store {
     async fn check_pending_messages(self) -> Store {
         self.commit_open_transactions().await;
         self.check_redelivery().await;
+        for member in &self.manifest.members {
+            consumers::check_member_pops(&self.admin().await, member, &member.in_flight).await;
+        }
         self.check_messages(&self.pending()).await;
         self
     }
@@ -352,6 +362,17 @@ impl Store {
         broker.ok(receipt.fields.iter().fold(ack, |ack, (name, value)| ack.field(name, text(value)))).await;
     }
 
+    async fn check_consumers(&self) {
+        let broker = self.admin().await;
+        consumers::check_starts(&broker, &self.manifest.starts).await;
+        for member in &self.manifest.members {
+            consumers::check_member_pops(&broker, member, &member.never_popped).await;
+        }
+        if let Some(recorded) = &self.manifest.shared {
+            consumers::check_shared_queue(broker, recorded).await;
+        }
+    }
+
     async fn check_redelivery(&self) {
         self.wait_for_revival().await;
         let Some(recorded) = &self.manifest.pop else { return };
@@ -407,7 +428,7 @@ fn assert_nothing_popped(response: &Command) {
 }
 
 /// Whether `found` equals `recorded`, apart from fields that were added to objects since.
-fn contains(found: &Value, recorded: &Value) -> bool {
+pub fn contains(found: &Value, recorded: &Value) -> bool {
     match (found, recorded) {
         (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, value)| contains(&found[name], value)),
         (Value::Array(found), Value::Array(recorded)) => {
@@ -461,7 +482,7 @@ fn body_name(body: &[u8]) -> String {
     }
 }
 
-fn sorted_bodies(response: &Command) -> Vec<String> {
+pub fn sorted_bodies(response: &Command) -> Vec<String> {
     let mut bodies: Vec<_> = messages(response).into_iter().map(|message| message.body).collect();
     bodies.sort();
     bodies
