@@ -60,6 +60,11 @@ pub enum ClientError {
     },
 }
 
+/// Identifies one of the connections that this process has opened.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConnectionId(u64);
+
 /// A client for any number of servers. Clones share connections.
 #[derive(Clone)]
 pub struct Client {
@@ -169,7 +174,18 @@ impl Client {
     /// # Errors
     /// The connection cannot be opened or closes, or there is no answer within `timeout`, which includes
     /// connecting.
-    pub async fn call(&self, addr: &str, mut command: Command, timeout: Duration) -> Result<Command, ClientError> {
+    pub async fn call(&self, addr: &str, command: Command, timeout: Duration) -> Result<Command, ClientError> {
+        Ok(self.call_with_connection(addr, command, timeout).await?.0)
+    }
+
+    /// As [`Client::call`], and also returns the connection. All responses on one connection come from one process.
+    #[doc(hidden)]
+    pub async fn call_with_connection(
+        &self,
+        addr: &str,
+        mut command: Command,
+        timeout: Duration,
+    ) -> Result<(Command, ConnectionId), ClientError> {
         // The delay must not yield: on an open connection, calls are sent in the order of their first polls.
         workers::delay::point("before-call");
         self.sign(&mut command);
@@ -186,7 +202,7 @@ impl Client {
             _ => conn.call(command, left).await,
         };
         workers::delay::async_point("after-call").await;
-        response.map_err(|error| match error {
+        response.map(|response| (response, ConnectionId(conn.id()))).map_err(|error| match error {
             CallError::Closed => ClientError::Broken(addr.to_owned()),
             CallError::Timeout(_) => {
                 if conn.0.reads.load(Ordering::Relaxed) == reads {

@@ -33,6 +33,7 @@ mod pops;
 mod progress;
 mod retention;
 mod retry_transfer;
+mod reused_address;
 mod reused_offsets;
 mod shadow;
 mod shadow_promotion;

@@ -229,15 +229,21 @@ async fn copy(ha: &Arc<Ha>, master: &str, begin: &mut Begin, corruption: &mut Ma
             Ok(master) => master,
             Err(error) => return error.into(),
         };
+        let prerequisite = ha.prerequisite.get().and_then(Weak::upgrade);
+        if let Some(prerequisite) = &prerequisite
+            && let Err(why) = prerequisite.verify_master().await
+        {
+            return io::Error::other(why).into();
+        }
         if let Err(apart) = controller_mode.compare(sink.range(), &master) {
             return apart.into();
         }
-        if let Some(prerequisite) = ha.prerequisite.get().and_then(Weak::upgrade)
+        if let Some(prerequisite) = &prerequisite
             && let Err(why) = prerequisite.connected().await
         {
             return io::Error::other(why).into();
         }
-        if let Some(prerequisite) = ha.prerequisite.get().and_then(Weak::upgrade)
+        if let Some(prerequisite) = &prerequisite
             && controller_mode.epochs().common_end(sink.range().end, &master.epochs, master.end).is_some()
             && prerequisite.needs_resync().await
         {

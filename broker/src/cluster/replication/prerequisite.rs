@@ -14,6 +14,9 @@ pub(crate) type Fetch<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Se
 
 /// The data that some records stand for.
 pub(crate) trait Prerequisite: Send + Sync {
+    /// Fails unless the elected master is at its address. It runs after each handshake, before the logs are compared.
+    fn verify_master(&self) -> Fetch<'_>;
+
     /// Runs after each handshake, before the first report.
     fn connected(&self) -> Fetch<'_>;
 

@@ -128,22 +128,12 @@ impl LogRepair {
         if attempt != Attempt::NoCopy {
             return Ok(attempt);
         }
-        let corrupt = self.corrupt_range_of(peer, request.range().start).await?;
+        let offset = request.range().start;
+        let corrupt = corrupt_range(self.call(peer, corruption_query(offset)).await, offset)?;
         match corrupt.and_then(|corrupt| request.rest_from(corrupt.end)) {
             Some(rest) => self.copy_from(peer, &rest).await,
             None => Ok(attempt),
         }
-    }
-
-    async fn corrupt_range_of(&self, peer: &str, offset: u64) -> Result<Option<Range<u64>>, SyncError> {
-        let request = Command::request(RequestCode::GET_COMMIT_LOG_COPY).field(OFFSET_FIELD, offset);
-        let response = match self.call(peer, request).await {
-            // A Java broker.
-            Err(SyncError::Refused { .. }) => return Ok(None),
-            response => response?,
-        };
-        let [from, to] = CORRUPT_FIELDS.map(|name| response.get(name)?.parse().ok());
-        Ok(from.zip(to).map(|(from, to)| from..to).filter(|range| range.contains(&offset)))
     }
 
     async fn copy_from(&self, peer: &str, request: &CopyRequest) -> Result<Attempt, SyncError> {
@@ -175,8 +165,9 @@ impl LogRepair {
         if matches!(error, RepairError::Store(_)) { Attempt::Undecided } else { Attempt::NoCopy }
     }
 
+    /// Any broker may send a copy, because the store verifies it.
     async fn call(&self, peer: &str, request: Command) -> Result<Command, SyncError> {
-        self.slave.sync.client().call(peer, request, REQUEST_TIMEOUT).await
+        self.slave.sync.client().call_any_broker(peer, request, REQUEST_TIMEOUT).await
     }
 }
 
@@ -184,11 +175,27 @@ impl MasterLog for LogRepair {
     fn corrupt_range_at(&self, offset: u64) -> Lookup<'_> {
         Box::pin(async move {
             let Some(master) = self.slave.sync.master() else { return Ok(None) };
-            match self.corrupt_range_of(&master, offset).await {
+            let response = self.slave.sync.client().call(&master, corruption_query(offset), REQUEST_TIMEOUT).await;
+            match corrupt_range(response, offset) {
                 // It only offers replication.
                 Err(SyncError::Call(ClientError::Connect { .. })) => Ok(None),
                 found => found.map_err(|error| error.to_string()),
             }
         })
     }
+}
+
+fn corruption_query(offset: u64) -> Command {
+    Command::request(RequestCode::GET_COMMIT_LOG_COPY).field(OFFSET_FIELD, offset)
+}
+
+/// Returns the corrupt range around `offset` that the response to a [`corruption_query`] names.
+fn corrupt_range(response: Result<Command, SyncError>, offset: u64) -> Result<Option<Range<u64>>, SyncError> {
+    let response = match response {
+        // A Java broker rejects the query.
+        Err(SyncError::Refused { .. }) => return Ok(None),
+        response => response?,
+    };
+    let [from, to] = CORRUPT_FIELDS.map(|name| response.get(name)?.parse().ok());
+    Ok(from.zip(to).map(|(from, to)| from..to).filter(|range| range.contains(&offset)))
 }

@@ -2,25 +2,30 @@
 //!
 //! Topics and groups come in pages of [`PAGE`] entries. If a table changes between two pages it is read from
 //! the beginning. The caller gets a whole table or an error.
+//!
+//! The client of a replica in controller mode returns only responses that [`MasterCheck`] attributes to the master.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use remoting::body::diagnostics::ACCESS_CONTROL_ENTRY;
+use remoting::body::epochs::EpochEntryCache;
 use remoting::body::fastjson::{self, JsonError};
 use remoting::body::kv::KvTable;
 use remoting::body::request_mode::MessageRequestModes;
 use remoting::body::subscription_group::SubscriptionGroupTable;
 use remoting::body::topic::{DataVersion, TopicConfigAndMapping};
-use remoting::client::{Client, ClientError};
+use remoting::client::{Client, ClientError, ConnectionId};
 use remoting::header::{ExchangeHAInfo, GetAllSubscriptionGroup, GetAllTopicConfig};
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::de::DeserializeOwned;
 use store::timer::Marks;
 use thiserror::Error;
 
+use super::master_check::MasterCheck;
 use crate::access::users::{PAGE_AFTER, PAGED};
 use crate::base::identity::Identity;
 use crate::metadata::tables::offsets::{LiteOffsetList, OffsetTables};
@@ -153,6 +158,7 @@ impl Paged for SubscriptionGroupTable {
 /// Sends requests to other brokers.
 pub struct MasterClient {
     client: Client,
+    master_check: Option<MasterCheck>,
     /// Whether the last table came in pages. Otherwise the question for its version returns all of it.
     has_pages: AtomicBool,
     /// The body of the last consumer offsets, and its CRC-32.
@@ -170,7 +176,13 @@ pub(super) struct Activity {
 impl MasterClient {
     /// Creates a client that encodes headers as this broker does.
     pub fn new(who: &Identity) -> MasterClient {
-        MasterClient { client: who.client_for_brokers(), has_pages: false.into(), last_offsets: Mutex::default() }
+        let client = who.client_for_brokers();
+        MasterClient { client, master_check: None, has_pages: false.into(), last_offsets: Mutex::default() }
+    }
+
+    /// Creates a client that accepts only the responses of the elected master.
+    pub(super) fn for_elected_master(who: &Arc<Identity>) -> MasterClient {
+        MasterClient { master_check: Some(MasterCheck::new(who.clone())), ..MasterClient::new(who) }
     }
 
     /// Closes all connections; the next request opens new ones.
@@ -367,7 +379,8 @@ impl MasterClient {
             master_address: ours.addr.as_deref().map(Into::into),
         };
         let request = Command::request(RequestCode::EXCHANGE_BROKER_HA_INFO).header(&header);
-        let answer = self.call(addr, request, TIMEOUT).await?;
+        // An elected master reports its address before its epoch is on disk. The replica checks it after the handshake.
+        let answer = self.call_any_broker(addr, request, TIMEOUT).await?;
         let field = |name| answer.get(name).filter(|value| !value.is_empty()).map(str::to_owned);
         let info = HaInfo {
             ha_addr: field("masterHaAddress"),
@@ -445,13 +458,58 @@ impl MasterClient {
         fastjson::from_slice::<Option<T>>(&answer.body)?.ok_or(SyncError::Partial)
     }
 
+    /// Sends a request to the master. A rejection also has consequences, so it must come from the master too.
     pub(super) async fn call(&self, addr: &str, request: Command, timeout: Duration) -> Result<Command, SyncError> {
-        let answer = self.client.call(addr, request, timeout).await?;
-        if answer.code != ResponseCode::SUCCESS.0 {
-            return Err(SyncError::Refused { code: answer.code, remark: answer.remark.unwrap_or_default() });
+        let (response, connection) = self.client.call_with_connection(addr, request, timeout).await?;
+        if let Some(check) = self.master_check.as_ref().filter(|check| !check.is_verified(connection))
+            && self.identify(check, addr).await? != connection
+        {
+            return Err(ClientError::Broken(addr.to_owned()).into());
         }
-        Ok(answer)
+        successful(response)
     }
+
+    /// Sends a request to a broker in any role.
+    pub(super) async fn call_any_broker(
+        &self,
+        addr: &str,
+        request: Command,
+        timeout: Duration,
+    ) -> Result<Command, SyncError> {
+        successful(self.client.call(addr, request, timeout).await?)
+    }
+
+    /// Fails in controller mode unless the broker at `addr` is the master now.
+    pub(super) async fn verify_master(&self, addr: &str) -> Result<(), SyncError> {
+        let Some(check) = &self.master_check else { return Ok(()) };
+        self.identify(check, addr).await.map(drop)
+    }
+
+    /// Returns the connection on which the broker at `addr` has shown that it is the master.
+    async fn identify(&self, check: &MasterCheck, addr: &str) -> Result<ConnectionId, SyncError> {
+        let request = Command::request(RequestCode::GET_BROKER_EPOCH_CACHE);
+        let (response, connection) = self.client.call_with_connection(addr, request, TIMEOUT).await?;
+        let reported = match successful(response) {
+            Ok(response) => fastjson::from_slice(&response.body)?,
+            Err(error) if is_denied(&error) => return Err(error),
+            // A broker without controllers has no epochs.
+            Err(_) => EpochEntryCache::default(),
+        };
+        check.verify(addr, connection, &reported)?;
+        Ok(connection)
+    }
+}
+
+/// Whether the broker has rejected the credentials of this replica.
+pub(super) fn is_denied(error: &SyncError) -> bool {
+    matches!(error, SyncError::Refused { code, .. } if *code == ResponseCode::NO_PERMISSION.0)
+}
+
+fn successful(response: Command) -> Result<Command, SyncError> {
+    if response.code != ResponseCode::SUCCESS.0 {
+        return Err(SyncError::Refused { code: response.code, remark: response.remark.unwrap_or_default() });
+    }
+    Ok(response)
 }
 
 fn version_text(version: &DataVersion) -> String {

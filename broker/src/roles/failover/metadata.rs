@@ -111,7 +111,10 @@ pub struct MetadataSync {
 impl MetadataSync {
     /// Creates it; nothing is copied before [`MetadataSync::set_master`].
     pub fn new(parts: SyncParts) -> MetadataSync {
-        let client = MasterClient::new(&parts.identity);
+        let client = match parts.ha.controller_mode() {
+            Some(_) => MasterClient::for_elected_master(&parts.identity),
+            None => MasterClient::new(&parts.identity),
+        };
         let deliveries = DeliveryServices::new(parts.store.clone(), parts.schedule.clone(), parts.timer.clone(), None);
         MetadataSync {
             parts,

@@ -10,6 +10,7 @@ mod expired_queues;
 mod extra_parts;
 mod lock_quorum;
 mod log_repair;
+mod master_check;
 mod master_client;
 mod master_clock;
 pub mod master_services;
@@ -165,7 +166,7 @@ impl Slave {
             match self.find_log().await {
                 Ok(true) => return,
                 Ok(false) => {}
-                Err(error) if users::is_denied(&error) && !std::mem::replace(&mut was_denied, true) => {
+                Err(error) if master_client::is_denied(&error) && !std::mem::replace(&mut was_denied, true) => {
                     tracing::error!(%error, "the master rejects this replica, {}", users::CREDENTIALS_HINT);
                 }
                 Err(error) => tracing::debug!(%error, "the master does not report its replication address"),

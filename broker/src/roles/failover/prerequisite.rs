@@ -2,7 +2,8 @@
 
 use std::pin::Pin;
 
-use super::users::{CREDENTIALS_HINT, is_denied};
+use super::master_client::is_denied;
+use super::users::CREDENTIALS_HINT;
 use super::{MetadataSync, SyncError};
 use crate::cluster::replication::{Fetch, Prerequisite};
 use crate::produce::state_log::{self, SectionId};
@@ -16,6 +17,13 @@ pub(super) fn explain(action: &str, error: &SyncError) -> String {
 }
 
 impl Prerequisite for MetadataSync {
+    fn verify_master(&self) -> Fetch<'_> {
+        Box::pin(async {
+            let Some(master) = self.master() else { return Ok(()) };
+            self.client.verify_master(&master).await.map_err(|error| explain("identify the master", &error))
+        })
+    }
+
     fn connected(&self) -> Fetch<'_> {
         Box::pin(async { self.copy_from_failed_master().await.map_err(|error| explain("query the master", &error)) })
     }

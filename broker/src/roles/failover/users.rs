@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use auth::{Directory, Page};
 use program::off_worker;
-use remoting::ResponseCode;
 use store::StoreError;
 
 use super::prerequisite::explain;
@@ -20,10 +19,6 @@ use crate::produce::state_log::{ApplyError, Collected, Entries, Section, Value};
 /// The advice to the operator when the master has denied a request of this replica.
 pub(super) const CREDENTIALS_HINT: &str = "which stays out of sync; innerClientAuthenticationCredentials must be those \
     of a super user there";
-
-pub(super) fn is_denied(error: &SyncError) -> bool {
-    matches!(error, SyncError::Refused { code, .. } if *code == ResponseCode::NO_PERMISSION.0)
-}
 
 /// The section of the state log that has the markers.
 pub(crate) struct UserMarkers {
