@@ -174,7 +174,7 @@ pub(crate) fn simulation(arguments: &[String]) -> Result<(), String> {
 
 /// Runs each fault once. The program says so if this machine cannot run it.
 fn failover(_: &[String]) -> Result<(), String> {
-    let arguments = ["failover", "--rounds", "17", "--longest", "1000", "--seed", "1"];
+    let arguments = ["failover", "--rounds", "20", "--longest", "1000", "--seed", "1"];
     run(built("rmq-crash").args(arguments).env("FERROMQ_BIN_DIR", binaries_dir()))
 }
 

@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use test_cluster::Cluster;
+use test_support::LoopDevice;
 
 use crate::common::lite;
-use crate::loop_device::LoopDevice;
 
 /// The first thousand have files.
 const TOPICS: usize = 3000;

@@ -7,7 +7,6 @@ mod common;
 mod bit_rot;
 mod damage;
 mod lite_topics;
-mod loop_device;
 mod lost_messages;
 mod observe;
 mod power_loss;

@@ -9,11 +9,10 @@ use test_cluster::workload::FlowKind::{Normal, Scheduled, Transaction};
 use test_cluster::workload::Producer::Remoting;
 use test_cluster::workload::*;
 use test_cluster::{Cluster, Half};
-use test_support::by_level;
+use test_support::{LoopDevice, by_level};
 
 use crate::common::tier::directory_keys;
 use crate::damage;
-use crate::loop_device::LoopDevice;
 use crate::observe::{bodies, body, difference, findings, metric, monitored, unrepaired};
 
 const FLOWS: &[Flow] = &[

@@ -8,7 +8,7 @@ use serde_json::json;
 use structopt::StructOpt;
 use test_cluster::{ADMIN, AUTHENTICATION_KEYS, INNER, mutual_tls_keys};
 
-use super::fault::Fault;
+use super::fault::{Fault, Scenario};
 use super::java::{self, Access, JavaClients};
 use super::load::Load;
 use super::machine::{GROUP_ADDRESS, MACHINE_COUNT, Machine, brokers};
@@ -18,7 +18,7 @@ use super::{group, tools};
 
 /// The documented window of batched state, with a margin for a busy machine.
 const BATCH_WINDOW: Duration = Duration::from_secs(1);
-const SETTINGS: [(&str, &str); 8] = [
+const SETTINGS: [(&str, &str); 9] = [
     // Nothing acknowledged may be lost with these.
     ("allAckInSyncStateSet", "true"),
     ("minInSyncReplicas", "2"),
@@ -31,6 +31,7 @@ const SETTINGS: [(&str, &str); 8] = [
     ("transactionCheckInterval", "1000"),
     ("transactionTimeOut", "1000"),
     ("transactionCheckMax", "1000000"),
+    ("recallMessageEnable", "true"),
     ("shutdownWaitTimeSeconds", "1"),
 ];
 
@@ -85,10 +86,15 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts the servers and the clients.
-    pub fn start(network: Network, layout: &Layout, seed: u64) -> Cluster {
+    /// Starts the servers and the clients for these scenarios.
+    pub fn start(network: Network, layout: &Layout, scenarios: &[Scenario], seed: u64) -> Cluster {
         let mut machines: Vec<_> = (0..MACHINE_COUNT).map(|number| layout.machine(number)).collect();
-        machines.iter_mut().for_each(|machine| machine.start(&network));
+        for machine in &mut machines {
+            if scenarios.iter().any(|scenario| matches!(scenario, Scenario::LoseUnsyncedPages)) {
+                machine.mount_disk();
+            }
+            machine.start(&network);
+        }
         let master = wait_until_in_sync(&mut machines);
         let broker_count = MACHINE_COUNT * if layout.second_group { 2 } else { 1 };
         tools::expect_healthy(broker_count);
@@ -121,6 +127,12 @@ impl Cluster {
     /// Returns a machine.
     pub fn machine(&self, machine: usize) -> &Machine {
         &self.machines[machine]
+    }
+
+    /// Prints a step of a scenario, and returns its machine.
+    pub fn step(&mut self, machine: usize, step: &str) -> &mut Machine {
+        println!("  {} machine {machine}: {step}", time_of_day());
+        &mut self.machines[machine]
     }
 
     /// Elects the broker of a machine.

@@ -21,13 +21,27 @@ pub enum Scenario {
     LoseLog,
     /// The replicas are killed, then the master. Only the replicas start.
     LoseLastMaster,
+    /// The master is killed, restarts, and then loses power.
+    LoseUnsyncedPages,
+    /// The master is killed while the syncs of all machines are slow.
+    SlowDisks,
+    /// An empty broker starts at the master's address before the next election.
+    WipeMaster,
 }
 
 impl Scenario {
     /// Returns all scenarios.
     pub fn all() -> impl Iterator<Item = Scenario> {
-        let others =
-            [Scenario::Elect, Scenario::WipeBroker, Scenario::LoseLogTail, Scenario::LoseLog, Scenario::LoseLastMaster];
+        let others = [
+            Scenario::Elect,
+            Scenario::WipeBroker,
+            Scenario::LoseLogTail,
+            Scenario::LoseLog,
+            Scenario::LoseLastMaster,
+            Scenario::LoseUnsyncedPages,
+            Scenario::SlowDisks,
+            Scenario::WipeMaster,
+        ];
         ALL.into_iter().map(Scenario::Single).chain(others)
     }
 
@@ -49,6 +63,8 @@ pub enum Fault {
     StopBroker,
     /// The broker stands still.
     FreezeBroker,
+    /// The name server and its controller stand still. Only other scenarios use this fault.
+    FreezeController,
     /// All servers are killed.
     KillMachine,
     /// No packet gets in or out.
@@ -70,7 +86,7 @@ pub enum Fault {
     WrongClock,
 }
 
-/// All faults.
+/// The faults that are scenarios by themselves.
 const ALL: [Fault; 12] = [
     Fault::KillBroker,
     Fault::StopBroker,
@@ -120,6 +136,7 @@ impl Fault {
             Fault::KillBroker => machine.kill_broker(),
             Fault::StopBroker => machine.stop_broker(),
             Fault::FreezeBroker => machine.signal_broker(Signal::STOP),
+            Fault::FreezeController => machine.signal_controller(Signal::STOP),
             Fault::KillMachine => machine.kill(),
             _ if let Some((variable, millis)) = self.injection() => machine.inject(variable, millis),
             _ => self.cut().into_iter().for_each(|cut| network.cut(number, cut)),
@@ -130,6 +147,7 @@ impl Fault {
     pub fn end(self, number: usize, machine: &mut Machine, network: &Network) {
         match self {
             Fault::FreezeBroker => machine.signal_broker(Signal::CONT),
+            Fault::FreezeController => machine.signal_controller(Signal::CONT),
             _ if self.cut().is_some() => network.heal(number),
             _ if let Some((variable, _)) = self.injection() => machine.inject(variable, 0),
             _ => machine.start(network),

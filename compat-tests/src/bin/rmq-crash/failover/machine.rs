@@ -3,11 +3,13 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use compat_tests::harness::process::Process;
 use compat_tests::harness::{Scratch, binaries};
 use rustix::process::Signal;
+use test_support::LoopDevice;
 use test_support::injection::{CLOCK_OFFSET_VARIABLE, DISK_DELAY_VARIABLE};
 
 use super::network::{Network, address};
@@ -23,14 +25,20 @@ const NAMESRV: u16 = 9876;
 const CONTROLLER: u16 = 9878;
 const BROKER: u16 = 10911;
 const STOP_LIMIT: Duration = Duration::from_secs(60);
+const DISK_BYTES: u64 = 8 << 30;
+const SYNC_CALLS: &str = "fsync,fdatasync,msync,syncfs";
 
 /// The servers of one machine.
 pub struct Machine {
     number: usize,
+    /// The `strace` processes that delay the syncs of the servers.
+    tracers: Vec<Process>,
     namesrv: Option<Process>,
     broker: Option<Process>,
     /// The broker of a second replica group suffers only the faults of the whole machine.
     second_broker: Option<Process>,
+    /// The disk of the broker's store, if the machine can lose power.
+    disk: Option<LoopDevice>,
     /// After a panic the processes print their logs, so it is dropped last.
     home: Scratch,
 }
@@ -81,7 +89,44 @@ impl Machine {
         );
         std::fs::write(home.join("namesrv.conf"), namesrv).expect("a configuration file");
         std::fs::write(home.join("broker.conf"), broker).expect("a configuration file");
-        Machine { number, namesrv: None, broker: None, second_broker: None, home }
+        Machine { number, tracers: Vec::new(), namesrv: None, broker: None, second_broker: None, disk: None, home }
+    }
+
+    /// Gives the broker a disk that can lose power.
+    ///
+    /// # Panics
+    /// The disk cannot be mounted.
+    pub fn mount_disk(&mut self) {
+        self.disk = Some(LoopDevice::mount_with_size("ext4", &self.store(), DISK_BYTES).expect("a loop device"));
+    }
+
+    /// Kills the broker, and keeps only those pages of its store that have reached the disk.
+    ///
+    /// # Panics
+    /// The machine has no such disk.
+    pub fn lose_power(&mut self) {
+        self.kill_broker();
+        let disk = self.disk.as_mut().expect("a loop device");
+        disk.lose_power();
+        disk.reboot();
+    }
+
+    /// Delays each sync of the running servers. `strace` does that, so it works with the programs of every release.
+    pub fn delay_syncs(&mut self, delay: Duration) {
+        for server in [&self.namesrv, &self.broker, &self.second_broker].into_iter().flatten() {
+            let pid = server.pid().to_string();
+            let mut command = Command::new("strace");
+            command.args(["-f", "-o", "/dev/null", "-p", &pid, "-e", &format!("trace={SYNC_CALLS}"), "-e"]);
+            command.arg(format!("inject={SYNC_CALLS}:delay_exit={}", delay.as_micros()));
+            let mut tracer = Process::start("strace", command, &self.home.join(&format!("strace-{pid}.log")));
+            tracer.wait_for_output("attached");
+            self.tracers.push(tracer);
+        }
+    }
+
+    /// Lets the syncs take their usual time again.
+    pub fn end_sync_delay(&mut self) {
+        self.tracers.clear();
     }
 
     /// Adds a broker of a second replica group, without a group address and without metrics.
@@ -138,7 +183,26 @@ impl Machine {
         self.broker.iter().for_each(|broker| broker.signal(signal));
     }
 
-    /// Removes the store of a stopped broker, or a directory in it.
+    /// Sends a signal to the name server, in which the controller runs.
+    pub fn signal_controller(&self, signal: Signal) {
+        if let Some(namesrv) = &self.namesrv {
+            namesrv.signal(signal);
+        }
+    }
+
+    /// Empties the store of a stopped broker. The directory stays, because it may be a mount point.
+    ///
+    /// # Panics
+    /// A file cannot be removed.
+    pub fn wipe(&self) {
+        for entry in std::fs::read_dir(self.store()).expect("a store") {
+            let path = entry.expect("an entry of the store").path();
+            let removed = if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) };
+            removed.expect("a removable entry");
+        }
+    }
+
+    /// Removes a directory from the store of a stopped broker.
     ///
     /// # Panics
     /// It is missing.

@@ -9,6 +9,7 @@ mod java;
 mod load;
 mod machine;
 mod network;
+mod sequences;
 mod tables;
 mod tools;
 mod verify;
@@ -29,6 +30,8 @@ use network::Network;
 const AIM_CLOSED: Duration = Duration::from_secs(3);
 /// The same after other faults.
 const AIM_SILENT: Duration = Duration::from_secs(17);
+/// The same after a kill, while the syncs of all machines are slow.
+const AIM_SLOW_DISKS: Duration = Duration::from_secs(30);
 /// The interval at which Java's clients ask for the route.
 const ROUTE_INTERVAL: Duration = Duration::from_secs(30);
 /// What a power loss takes of the commit log: some hundred acknowledged messages.
@@ -37,8 +40,8 @@ const LOST_TAIL_BYTES: usize = 64 * 1024;
 /// Options of the run.
 #[derive(StructOpt)]
 pub struct Options {
-    /// Number of rounds; 17 rounds have each fault once
-    #[structopt(long, default_value = "34")]
+    /// Number of rounds; 20 rounds have each fault once
+    #[structopt(long, default_value = "40")]
     rounds: u32,
     /// Only these faults, such as KillBroker,HungDisk
     #[structopt(long, use_delimiter = true)]
@@ -109,7 +112,7 @@ pub fn run(options: &Options, seed: u64) -> ExitCode {
         longest_pause: options.longest,
         hits_master: options.hit.as_ref().map(|role| role == "master"),
     };
-    let mut cluster = Cluster::start(network, &options.layout, seed);
+    let mut cluster = Cluster::start(network, &options.layout, &choices.scenarios, seed);
     let mut outages = Vec::new();
     for round in 1..=options.rounds {
         let play = if options.overlap { overlapping_faults } else { one_scenario };
@@ -136,6 +139,17 @@ fn one_scenario(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
         }
         scenario @ Scenario::Single(fault) => single_fault(cluster, choices, master, scenario, fault),
         scenario @ Scenario::WipeBroker => single_fault(cluster, choices, master, scenario, Fault::KillBroker),
+        scenario @ Scenario::LoseUnsyncedPages => {
+            Outage { cause: scenario.name(), aim: AIM_CLOSED, time: sequences::lose_unsynced_pages(cluster, master) }
+        }
+        scenario @ Scenario::SlowDisks => {
+            let time = sequences::kill_master_with_slow_disks(cluster, master);
+            Outage { cause: scenario.name(), aim: AIM_SLOW_DISKS, time }
+        }
+        scenario @ Scenario::WipeMaster => {
+            let cause = format!("{}, from the controllers' return", scenario.name());
+            Outage { cause, aim: AIM_SILENT, time: sequences::wipe_master(cluster, master) }
+        }
         scenario => whole_group_fault(cluster, choices, master, scenario),
     }
 }
@@ -170,7 +184,7 @@ fn single_fault(
     cluster.wait_for_java_clients();
     choices.pause();
     if let Scenario::WipeBroker = scenario {
-        cluster.machine(hit).remove("");
+        cluster.machine(hit).wipe();
     }
     cluster.repair(hit, fault);
     if hit == master && !fault.closes_connections() {

@@ -23,10 +23,11 @@ fn run(line: &str) -> Output {
     command.env("ROCKETMQ_ACCESS_KEY", ADMIN.0).env("ROCKETMQ_SECRET_KEY", ADMIN.1).output().expect("mqadmin")
 }
 
-/// Runs a command that must succeed.
-pub fn mqadmin(line: &str) {
+/// Runs a command that must succeed, and returns its output.
+pub fn mqadmin(line: &str) -> String {
     let Output { status, stdout, stderr } = run(line);
     assert!(status.success(), "mqadmin {line}: {}", String::from_utf8_lossy(&[stdout, stderr].concat()));
+    String::from_utf8_lossy(&stdout).into_owned()
 }
 
 /// Returns the warnings and the critical findings of `doctor`.

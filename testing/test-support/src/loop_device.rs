@@ -4,8 +4,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const IMAGE_BYTES: u64 = 512 << 20;
+const DEFAULT_IMAGE_BYTES: u64 = 512 << 20;
 
+/// A disk for a store. It can lose power, and is unmounted when dropped.
 pub struct LoopDevice {
     dir: tempfile::TempDir,
     mount_point: PathBuf,
@@ -24,9 +25,14 @@ fn run(command: &mut Command) -> Result<String, String> {
 impl LoopDevice {
     /// The error tells why this machine cannot do it.
     pub fn mount(file_system: &str, mount_point: &Path) -> Result<LoopDevice, String> {
+        LoopDevice::mount_with_size(file_system, mount_point, DEFAULT_IMAGE_BYTES)
+    }
+
+    /// As [`LoopDevice::mount`], with another size. The image is a sparse file.
+    pub fn mount_with_size(file_system: &str, mount_point: &Path, bytes: u64) -> Result<LoopDevice, String> {
         let mut disk =
             LoopDevice { dir: tempfile::tempdir().unwrap(), mount_point: mount_point.to_owned(), device: None };
-        File::create(disk.image()).unwrap().set_len(IMAGE_BYTES).unwrap();
+        File::create(disk.image()).unwrap().set_len(bytes).unwrap();
         fs::create_dir_all(mount_point).unwrap();
         run(Command::new(format!("mkfs.{file_system}")).arg("-q").arg(disk.image()))?;
         disk.attach().map(|()| disk)
