@@ -107,6 +107,13 @@ async fn cluster_list_only_warns_of_an_unreachable_loopback_address() {
     mqadmin.exits(1, "brokerStatus -c C1").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_list_fails_if_a_broker_at_a_loopback_address_hangs() {
+    let mut cluster = Cluster::builder().start().await;
+    cluster.broker(0).freeze();
+    assert_has(&cluster.mqadmin().exits(1, "clusterList").await.stderr, &["no response from 127.0.0.1"]);
+}
+
 /// Two containers register the same address if they share a `broker.conf` with `brokerIP1=127.0.0.1`.
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_reports_two_brokers_with_one_address_and_no_listener() {

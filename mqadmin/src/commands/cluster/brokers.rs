@@ -3,8 +3,9 @@
 use std::fmt::Display;
 
 use admin::brokers::{DayTotals, RequestQueue, RuntimeStats, TimerStats};
-use admin::{Broker, PerBroker, Replicas, Target, time};
+use admin::{Broker, Error, PerBroker, Replicas, Target, time};
 use config::setup::is_loopback;
+use rustix::io::Errno;
 
 use super::watch::{INTERVAL, repeat};
 use super::{UNKNOWN, or_unknown};
@@ -34,7 +35,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
     })?;
     // The health check of a name server's container lists the brokers, and cannot reach their loopback addresses.
     if !outcomes.failures().all(|(broker, error)| {
-        error.is_unreachable() && broker.address.rsplit_once(':').is_some_and(|(host, _)| is_loopback(host))
+        has_no_listener(error) && broker.address.rsplit_once(':').is_some_and(|(host, _)| is_loopback(host))
     }) {
         return Failure::unless_complete(&outcomes);
     }
@@ -42,6 +43,14 @@ async fn list(context: &Context) -> Result<(), Failure> {
         context.warn(format_args!("{error}. {} is down, or its loopback address belongs to another host", broker.name));
     }
     Ok(())
+}
+
+/// After a timeout or a failed handshake something listens, and is not healthy. A host without IPv6 has no address `::1`.
+fn has_no_listener(error: &Error) -> bool {
+    let Error::Unreachable { cause, .. } = error else { return false };
+    [Errno::CONNREFUSED, Errno::ADDRNOTAVAIL, Errno::NETUNREACH, Errno::AFNOSUPPORT]
+        .iter()
+        .any(|errno| cause.contains(&errno.to_string()))
 }
 
 fn print_totals(out: &mut Out, outcomes: &PerBroker<RuntimeStats>) {
