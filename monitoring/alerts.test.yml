@@ -63,7 +63,24 @@ tests:
         exp_alerts:
           - exp_labels: {instance: i, file: ca.crt, severity: warning}
             exp_annotations:
-              summary: ca.crt of i expires within 30 days
+              summary: ca.crt of i expires soon
+              description: New connections fail after the expiry. See docs/security.md#certificates-and-rotation.
+
+  - name: CertificateExpiresSoon with a lifetime of one hour
+    interval: 1m
+    input_series:
+      - series: ferromq_certificate_start_time_seconds{instance="i", file="tls.crt"}
+        values: 0x70
+      - series: ferromq_certificate_expiry_time_seconds{instance="i", file="tls.crt"}
+        values: 3600x70
+    alert_rule_test:
+      - {alertname: CertificateExpiresSoon, eval_time: 50m, exp_alerts: []}
+      - alertname: CertificateExpiresSoon
+        eval_time: 51m
+        exp_alerts:
+          - exp_labels: {instance: i, file: tls.crt, severity: warning}
+            exp_annotations:
+              summary: tls.crt of i expires soon
               description: New connections fail after the expiry. See docs/security.md#certificates-and-rotation.
 
   - name: OpenFilesNearLimit

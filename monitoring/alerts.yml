@@ -25,10 +25,16 @@ groups:
           description: Restart the server. See docs/monitoring.md#health-checks-liveness-and-readiness-probes
 
       - alert: CertificateExpiresSoon
-        expr: ferromq_certificate_expiry_time_seconds - time() < 2592000
+        # It fires 30 days before the expiry, but only in the last sixth of the lifetime.
+        expr: |
+          (
+            ferromq_certificate_expiry_time_seconds - time()
+              unless (ferromq_certificate_expiry_time_seconds - time()) * 6
+                >= ferromq_certificate_expiry_time_seconds - ferromq_certificate_start_time_seconds
+          ) < 2592000
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 30 days"
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires soon"
           description: New connections fail after the expiry. See docs/security.md#certificates-and-rotation.
 
       - alert: OpenFilesNearLimit

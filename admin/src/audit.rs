@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use config::setup::addresses;
 use futures_util::future::join_all;
 use remoting::body::backlog::{Backlog, Part};
-use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY};
+use remoting::body::diagnostics::{
+    CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY, CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY,
+};
 use remoting::body::shadow::SHADOW_STATUS_ENTRY;
 use remoting::header::UPTIME_MILLIS;
 use remoting::{Command, RequestCode};
@@ -44,9 +46,9 @@ pub struct Audit {
     pub(crate) missing_topics: BTreeMap<String, BTreeSet<String>>,
     /// The background jobs that have panicked, separated by commas, by the address of their name server.
     pub(crate) name_server_panics: BTreeMap<String, String>,
-    /// The certificate that expires first, by the address of its name server.
+    /// The certificate that needs a renewal first, by the address of its name server.
     pub(crate) name_server_certificates: BTreeMap<String, String>,
-    /// The certificate that expires first, by the address of its controller.
+    /// The certificate that needs a renewal first, by the address of its controller.
     pub(crate) controller_certificates: BTreeMap<String, String>,
     /// A sentence about each pair of brokers that claim one name and id.
     pub(crate) conflicts: BTreeSet<String>,
@@ -128,8 +130,9 @@ impl Admin {
     async fn certificates(&self, servers: BTreeSet<&str>) -> BTreeMap<String, String> {
         let ask = |address: String| async move {
             let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(PEER_CHECK_ENTRY, true);
-            let expiry = self.call(&address, request).await.ok()?.get(CERTIFICATE_EXPIRY_ENTRY)?.to_owned();
-            Some((address, expiry))
+            let response = self.call(&address, request).await.ok()?;
+            let entry = response.get(CERTIFICATE_VALIDITY_ENTRY).or(response.get(CERTIFICATE_EXPIRY_ENTRY))?;
+            Some((address, entry.to_owned()))
         };
         join_all(servers.into_iter().map(str::to_owned).map(ask)).await.into_iter().flatten().collect()
     }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use config::{Addresses, ProtectionConfig};
-use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, PEER_CHECK_ENTRY};
+use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY, PEER_CHECK_ENTRY};
 use remoting::server::{ConnHandle, Outcome, Router};
 use remoting::tls::Tls;
 use remoting::{Reply, RequestCode, ResponseCode};
@@ -57,7 +57,9 @@ pub fn restrict_peers(
         let code = RequestCode(request.code);
         if code == RequestCode::GET_BROKER_CLUSTER_INFO && request.fields.get(PEER_CHECK_ENTRY).is_some() {
             let expiry = crate::tls::next_certificate_expiry().unwrap_or_default();
-            return Some(Reply::ok().field(PEER_CHECK_ENTRY, check).field(CERTIFICATE_EXPIRY_ENTRY, expiry).into());
+            let validity = crate::tls::most_urgent_certificate().unwrap_or_default();
+            let reply = Reply::ok().field(PEER_CHECK_ENTRY, check).field(CERTIFICATE_EXPIRY_ENTRY, expiry);
+            return Some(reply.field(CERTIFICATE_VALIDITY_ENTRY, validity).into());
         }
         let sender = *senders.get(&code.0)?;
         if needs_certificate && sender != Sender::Anybody && !LISTINGS.contains(&code) && !conn.has_certificate() {

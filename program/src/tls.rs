@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use config::properties::Properties;
 use config::{ClientAuth, Config, PeerConfig, TlsConfig, TlsMode};
@@ -35,6 +35,17 @@ pub fn open_for_server(config: &TlsConfig, is_client: bool, file: &Properties) -
 pub fn next_certificate_expiry() -> Option<String> {
     let (path, time) = remoting::tls::certificate_expiries().into_iter().min_by_key(|(_, time)| *time)?;
     Some(format!("{} {}", time.duration_since(UNIX_EPOCH).ok()?.as_secs(), path.file_name()?.display()))
+}
+
+/// Returns the value of [`CERTIFICATE_VALIDITY_ENTRY`](remoting::body::diagnostics::CERTIFICATE_VALIDITY_ENTRY).
+#[doc(hidden)]
+pub fn most_urgent_certificate() -> Option<String> {
+    let (now, validities) = (SystemTime::now(), remoting::tls::certificate_validities());
+    // A certificate with a short lifetime must not hide a CA that expires a little later.
+    let (path, validity) = validities.into_iter().min_by_key(|(_, it)| (!it.needs_renewal(now), it.end))?;
+    let [start, end] =
+        [validity.start, validity.end].map(|it| it.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+    Some(format!("{start}..{end} {}", path.file_name()?.display()))
 }
 
 /// Returns what `--check` says about the `tls.directory` in `file`.

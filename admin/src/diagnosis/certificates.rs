@@ -1,7 +1,9 @@
 //! Finds servers whose certificate or CA expires soon.
 
-use remoting::body::diagnostics::CERTIFICATE_EXPIRY_ENTRY;
-use remoting::tls::EXPIRY_WARNING_PERIOD;
+use std::time::{Duration, UNIX_EPOCH};
+
+use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY};
+use remoting::tls::Validity;
 
 use super::{Cause, Finding, Severity, Subject};
 use crate::snapshot::BrokerState;
@@ -9,16 +11,27 @@ use crate::time;
 
 pub(super) fn of_broker(broker: &BrokerState, now: i64) -> Option<Finding> {
     let subject = Subject::Broker { name: broker.name.clone(), address: broker.address.clone() };
-    expiry(subject, "Its certificate", broker.runtime_entry(CERTIFICATE_EXPIRY_ENTRY)?, now)
+    let entry = broker.runtime_entry(CERTIFICATE_VALIDITY_ENTRY).or(broker.runtime_entry(CERTIFICATE_EXPIRY_ENTRY))?;
+    expiry(subject, "Its certificate", entry, now)
 }
 
-/// `entry` is the value of [`CERTIFICATE_EXPIRY_ENTRY`]. `certificate` begins the sentence of the finding.
+/// `entry` is the value of [`CERTIFICATE_VALIDITY_ENTRY`], or else of [`CERTIFICATE_EXPIRY_ENTRY`]. `certificate` begins
+/// the sentence of the finding.
 pub(super) fn expiry(subject: Subject, certificate: &str, entry: &str, now: i64) -> Option<Finding> {
     let (seconds, file) = entry.split_once(' ')?;
-    let end = seconds.parse::<i64>().ok()?.saturating_mul(1000);
-    let (severity, verb) = if end <= now { (Severity::Critical, "expired") } else { (Severity::Warning, "expires") };
-    let summary = format!("{certificate} {file} {verb} at {}.", time::with_seconds(end));
-    (time::between(now, end) < EXPIRY_WARNING_PERIOD).then(|| {
+    let (start, end) = seconds.split_once("..").map_or((None, seconds), |(start, end)| (Some(start), end));
+    let millis = |seconds: &str| seconds.parse::<i64>().ok().map(|seconds| seconds.saturating_mul(1000));
+    let (start, end) = (start.and_then(millis), millis(end)?);
+    let (severity, verb) = match start {
+        _ if end <= now => (Severity::Critical, "expired"),
+        Some(_) => (Severity::Warning, "expires"),
+        // The certificate may be new, and a warning would stop the rolling upgrade of the servers that report no start.
+        None => (Severity::Info, "expires"),
+    };
+    let system_time = |millis: i64| UNIX_EPOCH + Duration::from_millis(millis.try_into().unwrap_or(0));
+    let validity = Validity { start: system_time(start.unwrap_or(0)), end: system_time(end) };
+    validity.needs_renewal(system_time(now)).then(|| {
+        let summary = format!("{certificate} {file} {verb} at {}.", time::with_seconds(end));
         Finding::new(Cause::CertificateExpiry, severity, subject, summary).advice(
             "Replace the file, because new connections fail after that time. The server needs no restart; see \
              docs/security.md#certificates-and-rotation.",
@@ -27,9 +40,20 @@ pub(super) fn expiry(subject: Subject, certificate: &str, entry: &str, now: i64)
 }
 
 #[test]
-fn the_warning_begins_30_days_before_the_expiry() {
-    const DAY_MILLIS: i64 = 86_400_000;
-    let severity = |day| Some(expiry(Subject::Cluster, "", "8640000 ca.crt", day * DAY_MILLIS)?.severity);
-    assert_eq!([69, 71, 101].map(severity), [None, Some(Severity::Warning), Some(Severity::Critical)]);
+fn the_warning_begins_30_days_or_a_sixth_of_the_lifetime_before_the_expiry() {
+    use Severity::{Critical, Info, Warning};
+    const DAY_SECONDS: i64 = 86_400;
+    // Each certificate ends on day 1000.
+    for (start_day, days, expected) in [
+        (Some(0), [969, 971, 1001], [None, Some(Warning), Some(Critical)]),
+        (Some(910), [971, 984, 986], [None, None, Some(Warning)]),
+        (Some(993), [993, 999, 1000], [None, Some(Warning), Some(Critical)]),
+        (None, [969, 971, 1001], [None, Some(Info), Some(Critical)]),
+    ] {
+        let start = start_day.map(|day: i64| format!("{}..", day * DAY_SECONDS)).unwrap_or_default();
+        let entry = format!("{start}{} ca.crt", 1000 * DAY_SECONDS);
+        let severity = |day: i64| Some(expiry(Subject::Cluster, "", &entry, day * DAY_SECONDS * 1000)?.severity);
+        assert_eq!(days.map(severity), expected, "{entry}");
+    }
     assert_eq!(expiry(Subject::Cluster, "", "", 0), None);
 }

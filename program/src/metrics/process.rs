@@ -23,6 +23,7 @@ pub const PROCESS: &[Metric<()>] = &[
     gauge("ferromq_build_info", &["version"], "Always 1; the label is the version of FerroMQ", build_info),
     counter("ferromq_job_panics_total", &["name"], "Panics of each background job", job_panics),
     gauge("ferromq_certificate_expiry_time_seconds", &["file"], "Expiry of each TLS certificate and CA in use, since the Unix epoch", certificate_expiries),
+    gauge("ferromq_certificate_start_time_seconds", &["file"], "Start of the validity of each such certificate, since the Unix epoch", certificate_starts),
 ];
 
 fn cpu_time((): &(), series: &mut Series<'_>) {
@@ -63,6 +64,12 @@ fn job_panics((): &(), series: &mut Series<'_>) {
 fn certificate_expiries((): &(), series: &mut Series<'_>) {
     for (file, time) in remoting::tls::certificate_expiries() {
         series.add(&[&file.to_string_lossy()], time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+    }
+}
+
+fn certificate_starts((): &(), series: &mut Series<'_>) {
+    for (file, validity) in remoting::tls::certificate_validities() {
+        series.add(&[&file.to_string_lossy()], validity.start.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
     }
 }
 

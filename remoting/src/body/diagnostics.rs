@@ -103,6 +103,10 @@ pub const TLS_SELF_SIGNED_ENTRY: &str = "tlsSelfSigned";
 /// The entry with the certificate file that expires first: the seconds since the epoch, a space, and the file's name.
 #[doc(hidden)]
 pub const CERTIFICATE_EXPIRY_ENTRY: &str = "certificateExpiry";
+/// The entry with the certificate file that needs a renewal first, as `START..END NAME` in seconds since the epoch. Servers
+/// of 0.6.0 have only [`CERTIFICATE_EXPIRY_ENTRY`].
+#[doc(hidden)]
+pub const CERTIFICATE_VALIDITY_ENTRY: &str = "certificateValidity";
 /// The entry that exists if a part of the store is lost with the container or at a reboot. It names the file system.
 #[doc(hidden)]
 pub const EPHEMERAL_STORE_ENTRY: &str = "ephemeralStoreFileSystem";

@@ -31,6 +31,8 @@ use tokio::net::TcpStream;
 pub use error::TlsError;
 #[doc(hidden)]
 pub use self_check::{EXPIRY_WARNING_PERIOD, certificate_expiries};
+#[doc(hidden)]
+pub use self_check::{Validity, certificate_validities};
 pub(crate) use session::{Progress, Session};
 pub use settings::{ClientCertificate, ClientSettings, Identity, Mode, ServerSettings, Settings};
 #[doc(hidden)]

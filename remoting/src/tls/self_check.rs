@@ -22,14 +22,45 @@ use super::pem;
 use super::settings::{ClientCertificate, Identity, Mode, Settings};
 use super::verifier::Verifier;
 
-/// Startup, `mqadmin doctor` and the alert warn so long before a certificate expires.
+/// Startup, `mqadmin doctor` and the alert warn at most so long before a certificate expires.
 pub const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(30 * 24 * 3600);
+/// They warn in the last sixth of a shorter lifetime, because tools such as cert-manager renew when a third is left.
+const LIFETIME_PER_WARNING_PERIOD: u32 = 6;
 
-static EXPIRY_BY_FILE: Mutex<BTreeMap<PathBuf, SystemTime>> = Mutex::new(BTreeMap::new());
+static VALIDITY_BY_FILE: Mutex<BTreeMap<PathBuf, Validity>> = Mutex::new(BTreeMap::new());
+
+/// The time in which a certificate is valid.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Validity {
+    /// The certificate's `notBefore`.
+    pub start: SystemTime,
+    /// The certificate's `notAfter`.
+    pub end: SystemTime,
+}
+
+impl Validity {
+    /// Whether the certificate has expired, or should have been renewed by now. The alert has the same rule.
+    pub fn needs_renewal(&self, now: SystemTime) -> bool {
+        let lifetime = self.end.duration_since(self.start).unwrap_or_default();
+        let warning_period = EXPIRY_WARNING_PERIOD.min(lifetime / LIFETIME_PER_WARNING_PERIOD);
+        self.end <= now || self.end < now + warning_period
+    }
+
+    fn of(certificate: &Summary<'_>) -> Validity {
+        Validity { start: certificate.not_before, end: certificate.not_after }
+    }
+}
 
 /// Returns when each certificate file of this process expires, as the file was last loaded.
 pub fn certificate_expiries() -> BTreeMap<PathBuf, SystemTime> {
-    EXPIRY_BY_FILE.lock().clone()
+    certificate_validities().into_iter().map(|(path, validity)| (path, validity.end)).collect()
+}
+
+/// As [`certificate_expiries`], with the start of each certificate that expires then.
+#[doc(hidden)]
+pub fn certificate_validities() -> BTreeMap<PathBuf, Validity> {
+    VALIDITY_BY_FILE.lock().clone()
 }
 
 /// The side of a connection that sends a certificate.
@@ -42,7 +73,7 @@ enum Side {
 #[derive(Default)]
 struct Findings {
     warnings: Vec<String>,
-    expiries: BTreeMap<PathBuf, SystemTime>,
+    validities: BTreeMap<PathBuf, Validity>,
 }
 
 /// Logs the mistakes in the files of `settings`, and records when they expire.
@@ -50,7 +81,7 @@ pub(super) fn run(settings: &Settings, provider: &Arc<CryptoProvider>) {
     // A file that is replaced at this moment is checked by the reload that follows.
     let Ok(findings) = examine(settings, provider, SystemTime::now()) else { return };
     findings.warnings.iter().for_each(|warning| tracing::warn!("TLS: {warning}"));
-    EXPIRY_BY_FILE.lock().extend(findings.expiries);
+    VALIDITY_BY_FILE.lock().extend(findings.validities);
 }
 
 fn examine(settings: &Settings, provider: &Arc<CryptoProvider>, now: SystemTime) -> Result<Findings, TlsError> {
@@ -65,28 +96,30 @@ fn examine(settings: &Settings, provider: &Arc<CryptoProvider>, now: SystemTime)
         let path = identity.map(|Identity { certificate, .. }| certificate.as_path());
         let chain = path.map(pem::certificates).transpose()?.unwrap_or_default();
         let own: Vec<_> = chain.iter().filter_map(summary).collect();
-        let (start, end) = (own.iter().map(|it| it.not_before).max(), own.iter().map(|it| it.not_after).min());
-        if let Some((path, (start, end))) = path.zip(start.zip(end)) {
-            findings.note_expiry(path, end);
+        if let Some((path, leaf)) = path.zip(own.first().map(Validity::of)) {
+            let verifier = trusted.map(|trusted| Verifier::new(Some(trusted), true, provider)).transpose()?;
+            let verify_at = |time| verifier.as_ref().map_or(Ok(()), |verifier| verify(side, &chain, verifier, time));
+            let (start, limit) = (leaf.start, first_to_expire(leaf, &own, verify_at));
+            findings.note_validity(path, limit);
             if start > now {
                 findings.warn(format!("the certificate in {} is not valid before {}", path.display(), date(start)));
             }
             // A wrong date must not hide another mistake.
-            let valid_time = now.max(start).min(end);
             if let Some(trusted) = trusted
-                && let Err(error) = verify(side, &chain, &Verifier::new(Some(trusted), true, provider)?, valid_time)
+                && let Err(error) = verify_at(now.max(start).min(limit.end))
             {
                 let reason = explain(&error, side, trusted);
                 findings.warn(format!("other servers will reject the certificate in {}: {reason}", path.display()));
             }
         }
         if let Some(trusted) = trusted
-            && let Some(end) = authority_expiry(&pem::certificates(trusted)?, &own)
+            && let Some(validity) = authority_validity(&pem::certificates(trusted)?, &own)
         {
-            findings.note_expiry(trusted, end);
+            findings.note_validity(trusted, validity);
         }
     }
-    for (path, end) in findings.expiries.clone().into_iter().filter(|(_, end)| *end < now + EXPIRY_WARNING_PERIOD) {
+    for (path, Validity { end, .. }) in findings.validities.clone().into_iter().filter(|(_, it)| it.needs_renewal(now))
+    {
         let verb = if end < now { "expired" } else { "expires" };
         findings.warn(format!("the certificate in {} {verb} at {}; replace the file", path.display(), date(end)));
     }
@@ -100,17 +133,32 @@ impl Findings {
         }
     }
 
-    fn note_expiry(&mut self, path: &Path, end: SystemTime) {
-        let earliest = self.expiries.entry(path.to_owned()).or_insert(end);
-        *earliest = end.min(*earliest);
+    fn note_validity(&mut self, path: &Path, validity: Validity) {
+        let earliest = self.validities.entry(path.to_owned()).or_insert(validity);
+        if validity.end < earliest.end {
+            *earliest = validity;
+        }
     }
 }
 
+/// Returns the certificate of `chain` after whose end a peer rejects the chain. One that the peer does not need, such as a
+/// cross-certificate of a CA that it trusts anyway, has no effect.
+fn first_to_expire(
+    leaf: Validity,
+    chain: &[Summary<'_>],
+    verify_at: impl Fn(SystemTime) -> Result<(), Error>,
+) -> Validity {
+    use CertificateError::{Expired, ExpiredContext};
+    let has_expired = |time| matches!(verify_at(time), Err(Error::InvalidCertificate(Expired | ExpiredContext { .. })));
+    let earlier = chain.iter().map(Validity::of).filter(|other| other.end < leaf.end);
+    earlier.chain([leaf]).filter(|it| !has_expired(it.end)).max_by_key(|it| it.end).unwrap_or(leaf)
+}
+
 /// A file may have unrelated CAs, or an old and a renewed one. So the latest issuer of `chain` counts, if there is one.
-fn authority_expiry(trusted: &[CertificateDer<'_>], chain: &[Summary<'_>]) -> Option<SystemTime> {
+fn authority_validity(trusted: &[CertificateDer<'_>], chain: &[Summary<'_>]) -> Option<Validity> {
     let is_issuer = |authority: &Summary<'_>| chain.iter().any(|own| own.issuer == authority.subject);
     let latest = trusted.iter().filter_map(summary).max_by_key(|authority| (is_issuer(authority), authority.not_after));
-    Some(latest?.not_after)
+    latest.as_ref().map(Validity::of)
 }
 
 fn verify(side: Side, chain: &[CertificateDer<'_>], verifier: &Verifier, time: SystemTime) -> Result<(), Error> {
@@ -169,10 +217,21 @@ mod tests {
         issuer: &Issuer<'_, KeyPair>,
         change: impl FnOnce(&mut CertificateParams),
     ) -> Vec<String> {
+        warnings_with_chain(trusted, "", issuer, change)
+    }
+
+    /// `intermediates` follow the server's certificate in its file.
+    fn warnings_with_chain(
+        trusted: &str,
+        intermediates: &str,
+        issuer: &Issuer<'_, KeyPair>,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Vec<String> {
         let (dir, mut params) = (tempfile::tempdir().unwrap(), CertificateParams::new(["mq".to_owned()]).unwrap());
         change(&mut params);
         let (own, ca) = (dir.path().join("tls.crt"), dir.path().join("ca.crt"));
-        std::fs::write(&own, params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap().pem()).unwrap();
+        std::fs::write(&own, params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap().pem() + intermediates)
+            .unwrap();
         std::fs::write(&ca, trusted).unwrap();
         let (identity, trusted) = (Some(Identity { certificate: own, key: PathBuf::new(), password: None }), Some(ca));
         let client = Some(ClientSettings { identity: identity.clone(), trusted: trusted.clone() });
@@ -186,7 +245,7 @@ mod tests {
             UNIX_EPOCH + CHECK_TIME_SINCE_EPOCH,
         )
         .unwrap();
-        assert_eq!(found.expiries.len(), 2);
+        assert_eq!(found.validities.len(), 2);
         found.warnings.iter().map(|warning| warning.replace(&format!("{}/", dir.path().display()), "")).collect()
     }
 
@@ -205,6 +264,43 @@ mod tests {
             (it.not_after, it.extended_key_usages) = (date_time_ymd(2029, 1, 1), vec![ServerAuth]);
         };
         assert_eq!(warnings(&ca, &issuer, both).len(), 2);
+    }
+
+    #[test]
+    fn a_short_lifetime_has_a_short_warning_period() {
+        let (ca, issuer) = authority("ca", (2040, 1, 1));
+        let now = date_time_ymd(2030, 1, 1);
+        let hours = |count: u64| Duration::from_secs(count * 3600);
+        // cert-manager renews a certificate of 90 days when 30 days are left.
+        for (age, left, count) in
+            [(0, 168, 0), (139, 29, 0), (141, 27, 1), (61 * 24, 29 * 24, 0), (76 * 24, 14 * 24, 1)]
+        {
+            let found =
+                warnings(&ca, &issuer, |it| (it.not_before, it.not_after) = (now - hours(age), now + hours(left)));
+            assert_eq!(found.len(), count, "{age} hours old: {found:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_certificates_on_the_verified_path_count() {
+        let ((old_root, old_issuer), (root, root_issuer)) =
+            (authority("old", (2040, 1, 1)), authority("ca", (2040, 1, 1)));
+        let signed = |name: &str, key: &KeyPair, issuer: &Issuer<'_, KeyPair>, (year, month, day)| {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, name);
+            (params.is_ca, params.not_after) =
+                (IsCa::Ca(BasicConstraints::Unconstrained), date_time_ymd(year, month, day));
+            (params.signed_by(key, issuer).unwrap().pem(), params)
+        };
+        let (cross, _) = signed("ca", root_issuer.key(), &old_issuer, (2029, 1, 1));
+        assert_eq!(warnings_with_chain(&root, &cross, &root_issuer, |_| ()), [""; 0]);
+        let needed = warnings_with_chain(&old_root, &cross, &root_issuer, |_| ());
+        assert!(needed.len() == 1 && needed[0].contains("tls.crt expired at 2029-01-01"), "{needed:?}");
+
+        let key = KeyPair::generate().unwrap();
+        let (intermediate, params) = signed("intermediate", &key, &root_issuer, (2030, 1, 9));
+        let both = warnings_with_chain(&root, &(intermediate + &cross), &Issuer::new(params, key), |_| ());
+        assert!(both.len() == 1 && both[0].contains("tls.crt expires at 2030-01-09"), "{both:?}");
     }
 
     #[test]
