@@ -110,12 +110,14 @@ fn position(sent: &Command) -> i64 {
     i64::from_str_radix(&sent.get("msgId").unwrap()[16..], 16).unwrap()
 }
 
-/// The requests that return messages of a topic.
-fn reads(group: &str, topic: &str) -> [Command; 4] {
+/// The requests that return messages of a topic, or their keys.
+fn reads(group: &str, topic: &str) -> [Command; 6] {
     let peek = Command { code: RequestCode::PEEK_MESSAGE.0, ..pop(group, topic, 0) };
     let query = Command::request(RequestCode::QUERY_MESSAGE).field("topic", topic).field("key", "k").field("maxNum", 1);
     let query = query.field("beginTimestamp", 0).field("endTimestamp", i64::MAX);
-    [pull(group, topic, 0, 0, "*"), pop(group, topic, 0), peek, query]
+    let locate = Command::request(RequestCode::LOCATE_MESSAGE).field("topic", topic).field("key", "k");
+    let pending = Command::request(RequestCode::LIST_PENDING_MESSAGES).field("topic", topic).field("kind", "scheduled");
+    [pull(group, topic, 0, 0, "*"), pop(group, topic, 0), peek, query, locate, pending.field("maxNum", 1)]
 }
 
 #[tokio::test(flavor = "multi_thread")]

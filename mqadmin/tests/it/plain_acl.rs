@@ -190,7 +190,7 @@ async fn accounts_keep_the_requests_that_no_rule_of_rocketmq_4_can_allow() {
     const ACCOUNTS: &str = "\
 - accessKey: application
   secretKey: app-secret
-  topicPerms: [orders=SUB, '%RETRY%billing=PUB|SUB']
+  topicPerms: [orders=SUB, '%RETRY%billing=PUB|SUB', BANK_REPLY_TOPIC=PUB]
 - accessKey: monitoring
   secretKey: app-secret
   defaultTopicPerm: SUB
@@ -199,15 +199,19 @@ async fn accounts_keep_the_requests_that_no_rule_of_rocketmq_4_can_allow() {
   secretKey: app-secret
   defaultTopicPerm: SUB
   defaultGroupPerm: SUB
-  topicPerms: ['%RETRY%billing=DENY']
+  topicPerms: ['%RETRY%billing=DENY', BANK_REPLY_TOPIC=DENY]
   groupPerms: [billing=SUB]
 ";
     let cluster = Cluster::builder().plain_acl(ACCOUNTS).start().await;
-    let reply = Command { code: RequestCode::SEND_REPLY_MESSAGE.0, ..message("C1_REPLY_TOPIC", 0, "", "reply") };
+    let reply = |topic| Command { code: RequestCode::SEND_REPLY_MESSAGE.0, ..message(topic, 0, "", "reply") };
+    let short_reply = |topic| request(RequestCode::SEND_REPLY_MESSAGE_V2, &[("b", topic)]);
     for (request, expected) in [
         (pull("billing", "orders", 0, 0, "*"), [true, true, false]),
         (pull("other", "orders", 0, 0, "*"), [false, true, true]),
-        (reply, [true; 3]),
+        (reply("C1_REPLY_TOPIC"), [true; 3]),
+        (short_reply("C1_REPLY_TOPIC"), [true; 3]),
+        (reply("BANK_REPLY_TOPIC"), [true, false, false]),
+        (short_reply("BANK_REPLY_TOPIC"), [true, false, false]),
         (message("C1_REPLY_TOPIC", 0, "", "no reply"), [false; 3]),
         (Command::request(RequestCode::GET_BROKER_RUNTIME_INFO), [false, true, false]),
         (Command::request(RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG), [false, true, false]),

@@ -15,5 +15,5 @@ pub(crate) use audit::recent_denials;
 pub use audit::rejection as audit_rejection;
 pub use authorizer::{Authorizer, Rejection};
 pub use operation::{Operation, Resource, Scope, Traffic};
-pub(crate) use ownership::{is_shared_retry_topic, resolve_owners, topic_of_message, traced_topic};
+pub(crate) use ownership::{TraceReader, is_shared_retry_topic, resolve_owners, topic_of_message};
 pub use principal::Principal;

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use auth::TopicOwner;
+use auth::{Action, Need, ResourceKind, TopicOwner};
 use program::off_worker;
 use remoting::trace::TRACED_TOPIC;
 use store::Store;
 use store::record::RecordView;
 
+use super::Principal;
 use crate::access::users::Users;
 use crate::base::message::properties::Known;
 use crate::base::names;
@@ -58,8 +59,25 @@ pub(crate) fn topic_of_message(store: &Store, topics: &TopicTable, position: u64
     if is_cached { look_up() } else { off_worker(look_up) }
 }
 
+/// Decides which messages a search in the trace topic shows. Its user must also be able to read the topic of the events.
+pub(crate) struct TraceReader(Principal);
+
+impl TraceReader {
+    /// Returns `None` for any other topic, in which a search shows every message.
+    pub(crate) fn of(searched_topic: &str, principal: impl FnOnce() -> Principal) -> Option<TraceReader> {
+        (searched_topic == names::TRACE_TOPIC).then(|| TraceReader(principal()))
+    }
+
+    /// `record` is a trace message, or a retry of one.
+    pub(crate) fn may_see(&self, record: &[u8]) -> bool {
+        let need = |topic| Need { kind: ResourceKind::Topic, name: Some(topic), actions: &[Action::Sub, Action::Get] };
+        RecordView::parse(record)
+            .is_ok_and(|view| self.0.authorize(view.properties().get(TRACED_TOPIC).map(need)).is_ok())
+    }
+}
+
 /// Returns the topic whose events a trace message of the gRPC service has, or `None` for any other message.
-pub(crate) fn traced_topic<'a>(message: &RecordView<'a>) -> Option<&'a str> {
+fn traced_topic<'a>(message: &RecordView<'a>) -> Option<&'a str> {
     (message.topic() == names::TRACE_TOPIC).then(|| message.properties().get(TRACED_TOPIC)).flatten()
 }
 

@@ -23,6 +23,7 @@ use crate::access::clients::Consumers;
 use crate::access::quotas::Quotas;
 use crate::access::users::Users;
 use crate::base::limits::decode_body;
+use crate::base::names;
 use crate::metadata::tables::topics::TopicTable;
 use crate::roles::failover::is_passed_on;
 use crate::wiring::parts::Parts;
@@ -46,8 +47,10 @@ const LOOKUPS: [RequestCode; 5] = [
 
 /// Requests that reach every message of a shared retry topic, and so need the permission on all topics. A pull hides
 /// the messages of other owners.
-const UNFILTERED_READS: [RequestCode; 4] = [
+const UNFILTERED_READS: [RequestCode; 6] = [
     RequestCode::QUERY_MESSAGE,
+    RequestCode::LOCATE_MESSAGE,
+    RequestCode::LIST_PENDING_MESSAGES,
     RequestCode::PEEK_MESSAGE,
     RequestCode::POP_MESSAGE,
     RequestCode::CHANGE_MESSAGE_INVISIBLETIME,
@@ -164,7 +167,7 @@ impl Gate {
         }
         prefer_get(principal, request, &mut resources);
         if self.users.directory.as_ref().is_some_and(Directory::follows_plain_acl) {
-            relax_for_plain_acl(principal, code, &mut resources);
+            relax_for_plain_acl(principal, code, &self.cluster, &mut resources);
         }
         Ok(resources)
     }
@@ -213,10 +216,14 @@ impl Users {
 }
 
 /// Allows requests that RocketMQ 4 accepts from every account of ACL 1.0, and that no rule of those files can express.
-fn relax_for_plain_acl(principal: &Principal, code: RequestCode, resources: &mut Resources<'_>) {
+fn relax_for_plain_acl(principal: &Principal, code: RequestCode, cluster: &str, resources: &mut Resources<'_>) {
     if matches!(code, RequestCode::SEND_REPLY_MESSAGE | RequestCode::SEND_REPLY_MESSAGE_V2) {
-        // The reply topic is the first resource. Light queues still need their permission.
-        resources.drain(..resources.len().min(1));
+        // Java's clients reply only to the cluster's reply topic, which is the first resource. Other topics with the same
+        // suffix, and light queues, still need their permission.
+        let topic = resources.first().and_then(|topic| topic.name.as_deref());
+        if topic.and_then(|topic| topic.strip_suffix(names::REPLY_SUFFIX)) == Some(cluster) {
+            resources.remove(0);
+        }
     } else if auth::monitoring_needs(code.0).is_some_and(|needs| principal.authorize(needs).is_ok()) {
         resources.clear();
     }

@@ -2,19 +2,16 @@
 
 use std::sync::Arc;
 
-use auth::{Need, ResourceKind};
 use config::{Live, MessageStoreConfig};
 use remoting::header::{self, QueryMessageResponse};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 use store::Store;
 use store::index::KeyKind;
-use store::record::RecordView;
 
-use crate::access::authorization::{Principal, traced_topic};
+use crate::access::authorization::TraceReader;
 use crate::access::users::Users;
 use crate::base::message::refusal::Refusal;
-use crate::base::names;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 
@@ -45,12 +42,6 @@ struct QueryMessage {
     users: Arc<Users>,
 }
 
-/// Whether a reader of the trace topic may also read the topic that a trace message is about.
-fn may_read_trace(principal: &Principal, record: &[u8]) -> bool {
-    let need = |topic| Need { kind: ResourceKind::Topic, name: Some(topic), actions: &[Action::Sub, Action::Get] };
-    RecordView::parse(record).is_ok_and(|view| principal.authorize(traced_topic(&view).map(need)).is_ok())
-}
-
 impl Handler for QueryMessage {
     type Request<'a> = header::QueryMessage<'a>;
 
@@ -68,9 +59,8 @@ impl Handler for QueryMessage {
             Ok(found) => found,
             Err(error) => return Refusal::from(error).into(),
         };
-        if request.topic == names::TRACE_TOPIC {
-            let principal = self.users.principal(cx.conn(), cx.request());
-            found.records.retain(|record| may_read_trace(&principal, record));
+        if let Some(reader) = TraceReader::of(&request.topic, || self.users.principal(cx.conn(), cx.request())) {
+            found.records.retain(|record| reader.may_see(record));
         }
         let header = QueryMessageResponse {
             index_last_update_timestamp: found.last_update_timestamp,
