@@ -22,6 +22,8 @@ mod auth;
 mod broker;
 mod console;
 mod controller;
+#[doc(hidden)]
+pub mod destination;
 pub mod environment;
 pub mod history;
 mod java_version;

@@ -12,7 +12,7 @@ use crate::live::Live;
 use crate::load::check_value;
 use crate::properties::Properties;
 use crate::registry::{BadValue, Config, Key, dump};
-use crate::replace::replace;
+use crate::replace::{FileAccess, replace_as};
 use crate::setup::listed;
 use crate::{secret, value};
 
@@ -36,11 +36,19 @@ struct File {
 
 impl File {
     /// Writes the file. The error says why a restart would not find the content.
-    fn save(&self, content: &Properties) -> Result<(), String> {
+    fn save(&self, content: &Properties, changed: &[&Key]) -> Result<(), String> {
         const NO_FILE: &str = "the server was started without a configuration file";
         let path = self.path.as_ref().ok_or(NO_FILE)?;
         let file = path.display();
-        if let Err(error) = replace(path, &content.to_bytes()) {
+        // The operator has chosen the permissions of an existing file for the secrets that it had then.
+        let is_new = !path.exists();
+        let gains_secret = content.entries().any(|entry| {
+            (is_new || changed.iter().any(|key| key.setter == Some(&*entry.key)))
+                && !entry.value.is_empty()
+                && secret::is_secret(&entry.key)
+        });
+        let access = if gains_secret { FileAccess::Private } else { FileAccess::Inherited };
+        if let Err(error) = replace_as(path, &content.to_bytes(), access) {
             tracing::error!(%file, %error, "cannot write the configuration: a restart loses what was changed");
             return Err(format!("cannot write {file}: {error}"));
         }
@@ -109,7 +117,7 @@ impl LiveFile {
                 content.set(key, value::trim(value));
             }
         }
-        let failure = if taken.is_empty() { None } else { self.file.save(&content).err() };
+        let failure = if taken.is_empty() { None } else { self.file.save(&content, &taken).err() };
         Ok((taken, failure.map(|reason| format!("the change is not saved for the next startup: {reason}"))))
     }
 
@@ -172,6 +180,8 @@ impl<C: Config> AnyLive for Live<C> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
     use crate::{BrokerConfig, ControllerConfig, MessageStoreConfig, NamesrvConfig, NettyServerConfig};
 
@@ -213,8 +223,10 @@ mod tests {
         let path = dir.path().join("broker.conf");
         let text = "initAuthenticationUser={\"username\":\"a\",\"password\":\"b\"}\naccessKey=x\n";
         std::fs::write(&path, text).unwrap();
+        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
         let (all, ..) = live(&path);
         all.update(&[("metricsGrpcExporterHeader", "k:v")]).unwrap();
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600, "the file has gained a secret");
         let listed = all.dump();
         for key in ["initAuthenticationUser", "metricsGrpcExporterHeader", "accessKey"] {
             assert!(listed.lines().any(|line| line == format!("{key}=******")), "{key} in {listed}");

@@ -4,12 +4,39 @@
 //! The new content goes to `NAME.tmp`, which is synced and renamed; then the directory is synced. The
 //! permissions stay. The caller serializes replacements of one file, because they share `NAME.tmp`.
 //!
+//! `NAME.tmp` is always a new file, so nothing is written through a link with that name. It is private until it has its
+//! final owner and permissions. The path itself may have links; commands check those with the module `destination`.
+//!
 //! In a container a single file can be a mount, and renaming cannot replace it. [`replace`] overwrites such a file, and
 //! keeps `NAME.tmp` until it is synced: after a crash in between the new content is there.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Write};
+use std::os::fd::BorrowedFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{AtFlags, CWD, Mode, OFlags};
+use rustix::io::Errno;
+
+const OWNER_ONLY: Mode = Mode::RUSR.union(Mode::WUSR);
+/// The mode of a new file before the umask applies.
+const DEFAULT_MODE: Mode = OWNER_ONLY.union(Mode::RGRP).union(Mode::WGRP).union(Mode::ROTH).union(Mode::WOTH);
+
+/// Who may use a file after its replacement.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum FileAccess<'a> {
+    /// The file keeps its permissions. Those of a new file follow the umask.
+    Inherited,
+    /// The content may have a secret, so only this user may open the file.
+    Private,
+    /// The file gets the permissions of another one.
+    ModeOf(&'a Metadata),
+    /// The file gets the permissions, the owner and the group of another one.
+    ModeAndOwnerOf(&'a Metadata),
+}
 
 /// The step that [`replace_with`] has just finished.
 #[derive(Debug)]
@@ -32,25 +59,43 @@ pub enum Step<'a> {
 /// The error of the system. The file keeps its old content, or has the new one if only the sync of the
 /// directory failed.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    replace_as(path, content, FileAccess::Inherited)
+}
+
+/// Like [`replace`], and chooses who may use the file.
+#[doc(hidden)]
+pub fn replace_as(path: &Path, content: &[u8], access: FileAccess<'_>) -> io::Result<()> {
     create_dir(directory(path), sync_dir)?;
-    let target = fs::canonicalize(path);
-    let path = target.as_deref().unwrap_or(path);
-    match replace_with(path, |file| file.write_all(content), |_| Ok(())) {
-        Ok(()) => Ok(()),
-        Err(error) => without_renaming(path, content, error),
-    }
+    replace_at(CWD, fs::canonicalize(path).as_deref().unwrap_or(path), content, access)
+}
+
+/// Replaces the file at `path`, which is relative to `dir`. A link at the end of the path is replaced itself.
+pub(crate) fn replace_at(dir: BorrowedFd<'_>, path: &Path, content: &[u8], access: FileAccess<'_>) -> io::Result<()> {
+    by_renaming(dir, path, access, |file| file.write_all(content), |_| Ok(()))
+        .or_else(|failure| without_renaming(dir, path, content, access, failure))
 }
 
 /// Overwrites a file that cannot be renamed over, as `failure` says. Returns any other failure.
-fn without_renaming(path: &Path, content: &[u8], failure: io::Error) -> io::Result<()> {
+fn without_renaming(
+    dir: BorrowedFd<'_>,
+    path: &Path,
+    content: &[u8],
+    access: FileAccess<'_>,
+    failure: io::Error,
+) -> io::Result<()> {
     let mounted = failure.kind() == io::ErrorKind::ResourceBusy;
-    let file = if mounted { File::options().write(true).open(path) } else { Err(failure) };
+    let file = if mounted { open_at(dir, path, OFlags::WRONLY | OFlags::NOFOLLOW) } else { Err(failure) };
     if let Ok(mut file) = file.as_ref() {
+        if let FileAccess::Private = access
+            && let Err(error) = rustix::fs::fchmod(file, OWNER_ONLY)
+        {
+            tracing::warn!("cannot make the mounted file {} private: {error}", path.display());
+        }
         file.write_all(content)?;
         file.set_len(content.len() as u64)?;
         file.sync_all()?;
     }
-    let _ = fs::remove_file(beside(path, ".tmp"));
+    let _ = rustix::fs::unlinkat(dir, beside(path, ".tmp"), AtFlags::empty());
     file.map(drop)
 }
 
@@ -62,24 +107,68 @@ fn without_renaming(path: &Path, content: &[u8], failure: io::Error) -> io::Resu
 pub fn replace_with(
     path: &Path,
     write: impl FnOnce(&mut File) -> io::Result<()>,
+    watch: impl FnMut(Step<'_>) -> io::Result<()>,
+) -> io::Result<()> {
+    by_renaming(CWD, path, FileAccess::Inherited, write, watch)
+}
+
+fn by_renaming(
+    dir: BorrowedFd<'_>,
+    path: &Path,
+    access: FileAccess<'_>,
+    write: impl FnOnce(&mut File) -> io::Result<()>,
     mut watch: impl FnMut(Step<'_>) -> io::Result<()>,
 ) -> io::Result<()> {
     let new = beside(path, ".tmp");
-    let mut file = File::create(&new)?;
+    let mut file = create_successor(dir, path, &new, access)?;
     watch(Step::Created(&new))?;
-    match fs::metadata(path) {
-        Ok(old) => file.set_permissions(old.permissions())?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(error),
-    }
     write(&mut file)?;
     watch(Step::Written(&file))?;
     file.sync_all()?;
     watch(Step::Synced(&file))?;
-    fs::rename(&new, path)?;
+    rustix::fs::renameat(dir, &new, dir, path)?;
     watch(Step::Renamed(&new, path))?;
-    sync_dir(directory(path))?;
+    open_at(dir, directory(path), OFlags::RDONLY)?.sync_all()?;
     watch(Step::SyncedDir(directory(path)))
+}
+
+/// Creates the empty file `new`, which is to replace `old`.
+fn create_successor(dir: BorrowedFd<'_>, old: &Path, new: &Path, access: FileAccess<'_>) -> io::Result<File> {
+    let create = |mode| {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let created = match rustix::fs::openat(dir, new, flags, mode) {
+            Err(Errno::EXIST) => rustix::fs::unlinkat(dir, new, AtFlags::empty())
+                .and_then(|()| rustix::fs::openat(dir, new, flags, mode)),
+            created => created,
+        };
+        io::Result::Ok(File::from(created?))
+    };
+    // The bits for set-user-id and set-group-id are never copied, because the owner may change.
+    match access {
+        FileAccess::Private => create(OWNER_ONLY),
+        FileAccess::Inherited => match rustix::fs::statat(dir, old, AtFlags::empty()) {
+            Err(Errno::NOENT) => create(DEFAULT_MODE),
+            status => {
+                let mode = Mode::from_raw_mode(status?.st_mode & 0o777);
+                let file = create(OWNER_ONLY)?;
+                rustix::fs::fchmod(&file, mode)?;
+                Ok(file)
+            }
+        },
+        FileAccess::ModeOf(original) | FileAccess::ModeAndOwnerOf(original) => {
+            let file = create(OWNER_ONLY)?;
+            if let FileAccess::ModeAndOwnerOf(_) = access {
+                fchown(&file, Some(original.uid()), Some(original.gid()))?;
+            }
+            file.set_permissions(Permissions::from_mode(original.mode() & 0o777))?;
+            Ok(file)
+        }
+    }
+}
+
+/// Opens `path`, which is relative to `dir`.
+pub(crate) fn open_at(dir: BorrowedFd<'_>, path: &Path, flags: OFlags) -> io::Result<File> {
+    Ok(rustix::fs::openat(dir, path, flags | OFlags::CLOEXEC, DEFAULT_MODE)?.into())
 }
 
 /// Returns the path with `suffix`, such as `.bak`, appended to the file's name.
@@ -114,8 +203,6 @@ fn directory(path: &Path) -> &Path {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
     use super::*;
 
     #[test]
@@ -142,6 +229,18 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_written_through_a_link_at_the_temporary_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, other) = (dir.path().join("x"), dir.path().join("other"));
+        fs::write(&other, "kept").unwrap();
+        std::os::unix::fs::symlink(&other, beside(&path, ".tmp")).unwrap();
+        replace(&path, b"first").unwrap();
+        fs::hard_link(&other, beside(&path, ".tmp")).unwrap();
+        replace(&path, b"second").unwrap();
+        assert_eq!([path, other].map(|file| fs::read_to_string(file).unwrap()), ["second", "kept"]);
+    }
+
+    #[test]
     fn a_mounted_file_is_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let (path, new) = (dir.path().join("x"), dir.path().join("x.tmp"));
@@ -149,8 +248,9 @@ mod tests {
         fs::write(&path, "a long old content").unwrap();
         fs::hard_link(&path, &mount).unwrap();
         fs::write(&new, "new").unwrap();
-        without_renaming(&path, b"new", io::ErrorKind::ResourceBusy.into()).unwrap();
+        without_renaming(CWD, &path, b"new", FileAccess::Private, io::ErrorKind::ResourceBusy.into()).unwrap();
         assert_eq!(fs::read(&mount).unwrap(), b"new");
+        assert_eq!(fs::metadata(&mount).unwrap().mode() & 0o777, 0o600);
         assert!(!new.exists());
     }
 

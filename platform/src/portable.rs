@@ -4,18 +4,19 @@
 // The tests on Linux call only those functions that have a contract to check.
 #![cfg_attr(test, allow(dead_code))]
 
-use std::ffi::CStr;
+use std::ffi::{CStr, OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::fd::{AsFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::process::parent_id;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use memmap2::{Advice, MmapRaw};
-use rustix::fs::{Dir, FileType, OFlags};
+use rustix::fs::{AtFlags, Dir, FileType, OFlags};
 use rustix::io::Errno;
 use rustix::process::{Signal, getpid, kill_process};
 
@@ -23,6 +24,19 @@ use crate::{Access, Allocation, ThreadState, WritebackThreshold};
 
 /// Access times are updated.
 pub const NO_ACCESS_TIME: OFlags = OFlags::empty();
+
+/// The directory must be readable.
+pub const SEARCH_ONLY: OFlags = OFlags::RDONLY;
+
+/// A link cannot be opened, so its status before and after the read must be the same.
+pub fn read_link(dir: BorrowedFd<'_>, name: &OsStr) -> io::Result<(PathBuf, u32)> {
+    let status = || rustix::fs::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW);
+    let (before, target, after) = (status()?, rustix::fs::readlinkat(dir, name, Vec::new())?, status()?);
+    if (before.st_ino, before.st_ctime, before.st_ctime_nsec) != (after.st_ino, after.st_ctime, after.st_ctime_nsec) {
+        return Err(Errno::AGAIN.into());
+    }
+    Ok((OsString::from_vec(target.into_bytes()).into(), after.st_uid))
+}
 /// `OPEN_MAX` of macOS, whose hard limit is infinite.
 pub const MAX_OPEN_FILES: Option<u64> = Some(10_240);
 

@@ -1,11 +1,12 @@
 //! Files, their mappings, directories and sockets.
 
-use std::ffi::CStr;
+use std::ffi::{CStr, OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::mem::MaybeUninit;
 use std::ops::Range;
-use std::os::fd::{AsFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -18,6 +19,20 @@ use crate::{Access, Allocation};
 
 /// Opens a file without updating its access time. Only the file's owner may use it.
 pub const NO_ACCESS_TIME: OFlags = OFlags::NOATIME;
+
+/// Opens a directory only to look up names in it, which needs no permission to list it.
+pub const SEARCH_ONLY: OFlags = OFlags::PATH;
+
+/// Returns the target and the owner of the symbolic link `name`. Both belong to the same link, even if another process
+/// replaces it meanwhile.
+///
+/// # Errors
+/// The name is missing, or is not a link.
+pub fn read_link(dir: BorrowedFd<'_>, name: &OsStr) -> io::Result<(PathBuf, u32)> {
+    let link = rustix::fs::openat(dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
+    let target = rustix::fs::readlinkat(&link, "", Vec::new())?;
+    Ok((OsString::from_vec(target.into_bytes()).into(), rustix::fs::fstat(&link)?.st_uid))
+}
 
 /// Changes the blocks of a range inside a file.
 ///
