@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use config::replace::FileAccess;
 use config::{ControllerSetup, LoadError};
 use program::{Lines, Program, Signals};
 use remoting::SerializeType;
@@ -173,7 +174,7 @@ async fn perform(task: Task, admin: &Admin, output: &Lines) -> Result<(), Box<dy
             if let Some(name) = broker.iter().find(|name| !groups.iter().any(|group| group.name == **name)) {
                 return Err(format!("{controller} does not know the broker name {name}").into());
             }
-            config::replace::replace(&file, &serde_json::to_vec_pretty(&groups)?)
+            config::destination::write(&file, &serde_json::to_vec_pretty(&groups)?, FileAccess::Inherited)
                 .map_err(|error| format!("cannot write {}: {error}", file.display()))?;
             output.print(format!("{} broker names written to {}\n", groups.len(), file.display()));
         }

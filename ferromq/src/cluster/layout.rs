@@ -9,6 +9,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
+use config::destination;
+use config::replace::FileAccess;
+
 use super::Options;
 use super::server::Server;
 
@@ -41,6 +44,7 @@ mappedFileSizeCommitLog=67108864
 pub(super) fn prepare(options: &Options) -> Result<(Vec<Server>, File), Box<dyn Error>> {
     let unusable = |error: io::Error| format!("cannot use {}: {error}", options.dir.display());
     let dir = std::path::absolute(&options.dir).map_err(unusable)?;
+    destination::check_links(&dir).map_err(unusable)?;
     let lock = std::fs::create_dir_all(&dir).and_then(|()| File::create(dir.join("lock"))).map_err(unusable)?;
     lock.try_lock().map_err(|error| match error {
         TryLockError::WouldBlock => format!("another cluster is running in {}; choose another --dir", dir.display()),
@@ -108,6 +112,6 @@ fn write_config(path: &Path, initial: &str, current: &str) -> io::Result<()> {
     let key = |line: &str| line.split_once('=').map(|(key, _)| key.trim().to_owned());
     let is_replaced = |line: &str| current.lines().any(|other| key(other) == key(line));
     let kept: String = existing.lines().filter(|line| !is_replaced(line)).map(|line| format!("{line}\n")).collect();
-    path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-    config::replace::replace(path, (kept + current).as_bytes())
+    // A key of `--set` may be a password.
+    destination::write(path, (kept + current).as_bytes(), FileAccess::Private)
 }

@@ -7,12 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use config::MessageStoreConfig;
-use config::replace::replace;
 use controller::admin::Admin;
 use program::{Lines, Signals};
 use remoting::client::{Client, ClientOptions};
 
-use super::file::{CONFIG_FILE, ShadowFile, explain, read_keys};
+use super::file::{CONFIG_FILE, ShadowFile, explain, read_keys, write_keys};
 use super::{DEFAULT_LISTEN_PORT, Flags, directory_name, service};
 use crate::child::{Child, stop_all};
 use crate::options::{Setups, reachable};
@@ -36,9 +35,10 @@ pub(super) fn run(flags: &Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     if dir.join(CONFIG_FILE).exists() {
         return Err(format!("{} is the store of one shadow; add -b, or choose another --store", dir.display()).into());
     }
+    config::destination::check_links(&dir)?;
     let common = ShadowFile::new(flags, dir.clone(), read_keys(&dir.join(COMMON_FILE))?.unwrap_or_default())?;
     let setups = common.validate()?;
-    replace(&dir.join(COMMON_FILE), &common.keys.to_bytes())?;
+    write_keys(&dir.join(COMMON_FILE), &common.keys)?;
     program::runtime()?.block_on(async {
         let mut shadows = plan(flags, &dir, &setups).await?;
         let mut signals = Signals::listen()?;
@@ -121,11 +121,12 @@ async fn supervise(
     let console = setups.console.as_ref().map(|plan| plan.settings(&setups.broker).map(|it| (plan, it))).transpose()?;
     let (address, host) = (reachable(namesrv.addr()), &setups.namesrv.netty_server.bind_address);
     let dir = &common.store;
-    let common = Vec::from_iter(common.keys.entries().map(|it| format!("{}={}", it.key, it.value)));
+    let all_keys = Vec::from_iter(common.keys.entries().map(|entry| entry.key.as_str()));
+    let given_keys = Vec::from_iter(flags.set.iter().filter_map(|pair| Some(pair.split_once('=')?.0.trim())));
     for Shadow { name, port, process } in shadows.iter_mut() {
         let store = dir.join(directory_name(name));
         // The operator may have edited the file of an existing shadow.
-        let keys = if store.join(CONFIG_FILE).exists() { &flags.set } else { &common };
+        let keys = if store.join(CONFIG_FILE).exists() { &given_keys } else { &all_keys };
         process.spawn(|command| {
             command.args([
                 "shadow",
@@ -134,7 +135,10 @@ async fn supervise(
                 &format!("--broker={name}"),
             ]);
             command.args([format!("--namesrv-port={}", namesrv.addr().port()), format!("--listen-port={port}")]);
-            command.arg(format!("--bind={host}")).args(keys.iter().map(|pair| format!("--set={pair}")));
+            command.arg(format!("--bind={host}"));
+            // Every user can see the arguments of a process, so the values stay in the file.
+            command.arg("--common-file").arg(dir.join(COMMON_FILE));
+            command.args(keys.iter().map(|key| format!("--common-key={key}")));
             command.arg("--store").arg(&store)
         })?;
     }

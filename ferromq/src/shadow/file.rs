@@ -6,8 +6,9 @@ use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use config::destination::{self, Destination};
 use config::properties::Properties;
-use config::replace::replace;
+use config::replace::FileAccess;
 use structopt::StructOpt;
 
 use super::{DEFAULT_LISTEN_PORT, Flags};
@@ -68,9 +69,11 @@ impl<'a> ShadowFile<'a> {
     /// Returns the configuration that the keys result in. A value that is rejected must not stay in the file.
     pub(super) fn validate(&self) -> Result<Setups, Box<dyn Error>> {
         let candidate = self.store.join(CANDIDATE_FILE);
-        replace(&candidate, &self.keys.to_bytes()).map_err(|error| format!("{}: {error}", candidate.display()))?;
+        let failed = |error: io::Error| format!("{}: {error}", candidate.display());
+        let mut destination = Destination::of_entry(&candidate).map_err(failed)?;
+        destination.replace(&self.keys.to_bytes(), FileAccess::Private).map_err(failed)?;
         let validated = self.setups(&candidate);
-        std::fs::remove_file(&candidate)?;
+        destination.remove()?;
         validated
     }
 
@@ -90,7 +93,7 @@ impl<'a> ShadowFile<'a> {
     /// Completes and writes the file, and returns the configuration of the servers.
     pub(super) fn save(mut self) -> Result<Setups, Box<dyn Error>> {
         self.complete()?;
-        replace(&self.path(), &self.keys.to_bytes())?;
+        write_keys(&self.path(), &self.keys)?;
         self.setups(&self.path())
     }
 
@@ -127,6 +130,12 @@ pub(super) fn read_keys(file: &Path) -> Result<Option<Properties>, String> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(format!("{}: {error}", file.display())),
     }
+}
+
+/// Writes a file that only this user can read, because a key may be a password.
+pub(super) fn write_keys(file: &Path, keys: &Properties) -> Result<(), String> {
+    destination::write(file, &keys.to_bytes(), FileAccess::Private)
+        .map_err(|error| format!("{}: {error}", file.display()))
 }
 
 /// Returns the account in the environment, as a value of `innerClientAuthenticationCredentials`.

@@ -65,6 +65,14 @@ struct Flags {
     /// The supervisor of all masters runs the name server and the console.
     #[structopt(long, hidden = true, requires = "broker")]
     supervised: bool,
+
+    /// The file in which the supervisor has saved the keys of its `--set`.
+    #[structopt(long, hidden = true, requires = "supervised", parse(from_os_str))]
+    common_file: Option<PathBuf>,
+
+    /// A key of that file, which applies like a `--set`.
+    #[structopt(long, hidden = true, requires = "common-file", number_of_values = 1)]
+    common_key: Vec<String>,
 }
 
 pub(crate) fn main(arguments: Vec<OsString>) -> ExitCode {
@@ -86,12 +94,17 @@ fn explain_used_port(error: Box<dyn Error>) -> Box<dyn Error> {
     }
 }
 
-fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
+fn run(mut flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     if flags.namesrv.trim().is_empty() {
         return Err("-n is empty".into());
     }
+    if let Some(path) = &flags.common_file {
+        let common = file::read_keys(path)?.ok_or_else(|| format!("{} is missing", path.display()))?;
+        flags.set.extend(flags.common_key.iter().filter_map(|key| Some(format!("{key}={}", common.get(key)?))));
+    }
     let Some(name) = &flags.broker else { return all_masters::run(&flags, output) };
     let store = flags.store.clone().unwrap_or_else(|| format!("./{}", directory_name(name)));
+    config::destination::check_links(store.as_ref())?;
     let file = ShadowFile::read(&flags, name, store.into())?;
     if let Some(target) = &flags.save_config {
         return service::save(&flags, file, target, output);

@@ -1,22 +1,22 @@
 //! `--save-config`: writes a file with which `mqbroker` runs a shadow, and later the promoted master.
 
 use std::error::Error;
-use std::fs::{self, File, Permissions};
+use std::fs;
 use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use config::BrokerSetup;
-use config::replace::{beside, replace};
+use config::destination::Destination;
+use config::replace::{FileAccess, beside};
 use program::Lines;
 use store::lock::StoreLock;
 
 use super::Flags;
 use super::file::{CONFIG_FILE, ShadowFile, credentials};
 
-/// The file has the password of an admin account.
-const OWNER_ONLY: u32 = 0o600;
+const PREVIOUS_SUFFIX: &str = ".before-shadow";
 /// This comment distinguishes the file of a service from one to which an operator has linked `shadow.conf`.
 const SERVICE_COMMENT: &str = "# Keep this line: it tells `ferromq shadow` that mqbroker runs this store.";
 
@@ -70,13 +70,11 @@ pub(super) fn save(
     }
     let write = || -> io::Result<()> {
         if !is_own && target.exists() {
-            let copy = beside(&target, ".before-shadow");
-            fs::rename(&target, &copy)?;
-            output.print(format!("The previous file is now {}.\n", copy.display()));
+            Destination::of_entry(&target)?.set_aside(PREVIOUS_SUFFIX)?;
+            output.print(format!("The previous file is now {}.\n", beside(&target, PREVIOUS_SUFFIX).display()));
         }
-        File::options().create(true).append(true).mode(OWNER_ONLY).open(&target)?;
-        fs::set_permissions(&target, Permissions::from_mode(OWNER_ONLY))?;
-        replace(&target, &content)?;
+        // The file has the password of an admin account.
+        Destination::of(&target)?.replace(&content, FileAccess::Private)?;
         // A promotion changes only one file, and a second one would start the master as a shadow again.
         if target.canonicalize().ok() != file.path().canonicalize().ok() {
             _ = fs::remove_file(file.path());

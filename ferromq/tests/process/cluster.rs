@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -129,6 +130,7 @@ fn a_local_cluster_fails_over_stops_completely_and_reuses_its_directory() {
     let mut cluster = Cluster::start(ports.command(dir.path()));
     assert_eq!(send(cluster.master()), 1);
     assert!(std::fs::read_to_string(&file).unwrap().contains("fileReservedTime=5\n"));
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600, "a key of --set may be a password");
     cluster.process.signal("KILL");
     cluster.process.end();
     wait_for("the end of the servers", || cluster.running() == 0);

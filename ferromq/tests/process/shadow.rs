@@ -87,6 +87,28 @@ fn one_command_copies_all_masters_and_continues_without_its_source() {
 }
 
 #[test]
+fn a_password_is_neither_in_a_readable_file_nor_in_the_arguments_of_a_child() {
+    const KEY: &str = "tls.client.keyPassword";
+    let dir = tempfile::tempdir().unwrap();
+    let master = start_master(dir.path(), "a", "");
+    // The second start changes the file of an existing shadow.
+    for password in ["first=secret", "second=secret"] {
+        let flags = format!("-n {} --listen-port 0 --set {KEY}={password}", master.says("name server"));
+        let shadows = start_shadow(dir.path(), &flags);
+        let listed = Command::new("ps").args(["-A", "-ww", "-o", "ppid=", "-o", "args="]).output().unwrap().stdout;
+        let (listed, parent) = (String::from_utf8_lossy(&listed), format!("{} ", shadows.process.0.id()));
+        let children = Vec::from_iter(listed.lines().filter(|line| line.trim_start().starts_with(&parent)));
+        assert!(children.len() == 1 && !children[0].contains(password), "{children:?}");
+        for name in ["shadows/common.conf", "shadows/shadow-a/shadow.conf"] {
+            let file = dir.path().join(name);
+            let keys = config::properties::Properties::parse(&fs::read(&file).unwrap()).unwrap();
+            assert_eq!((keys.get(KEY), file.metadata().unwrap().permissions().mode() & 0o777), (Some(password), 0o600));
+        }
+        assert_eq!(shadows.stop("INT"), Some(0));
+    }
+}
+
+#[test]
 fn a_second_trial_names_the_options_for_other_ports() {
     let dir = tempfile::tempdir().unwrap();
     let master = start_master(dir.path(), "a", "");

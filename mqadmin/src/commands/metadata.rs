@@ -1,16 +1,16 @@
 //! `export`, `diff` and `apply`: the metadata of a cluster as a file.
 
-use std::fs::{self, Permissions};
-use std::io::{self, Read};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
+use std::io::Read;
 use std::path::Path;
 
 use admin::diagnosis::units::counted;
 use admin::metadata::{Format, Kind, MetadataFile, Passwords, Plan};
+use config::destination;
+use config::replace::FileAccess;
 use serde_json::json;
 
 use super::changes::{DRY_RUN, FORCE, Guard, carry_out, print_changes};
-use super::export::write_file;
 use super::settings::CLUSTER;
 use crate::{Command, Context, Failure, Opt};
 
@@ -18,7 +18,6 @@ pub(super) const COMMANDS: &[Command] = &[EXPORT, DIFF, APPLY];
 
 const FILE: Opt = Opt::value("f", "file", "the metadata file, in YAML or JSON").required();
 const MAX_FILE_BYTES: u64 = 256 << 20;
-const OWNER_ONLY: u32 = 0o600;
 
 const EXPORT: Command =
     Command::query("export", "Writes topics, groups, modes, bans, users and ACLs to a file", |context| {
@@ -37,30 +36,14 @@ async fn export(context: &Context) -> Result<(), Failure> {
     let file = context.admin()?.export(cluster, passwords).await?;
     let text =
         file.to_text(if path.extension().is_some_and(|it| it == "json") { Format::Json } else { Format::Yaml })?;
-    match passwords {
-        Passwords::Omit => write_file(path, text.as_bytes())?,
-        _ => write_secret(path, text.as_bytes()).map_err(|error| Failure::file(path, error))?,
-    }
+    let access = if matches!(passwords, Passwords::Omit) { FileAccess::Inherited } else { FileAccess::Private };
+    destination::write(path, text.as_bytes(), access).map_err(|error| Failure::file(path, error))?;
     let [topics, groups, users] = [Kind::Topic, Kind::Group, Kind::User].map(|kind| file.count(kind) as u64);
     context.emit(&json!({"file": path, "topics": topics, "groups": groups, "users": users}), |out| {
         let [topics, groups, users] =
             [(topics, "topic"), (groups, "group"), (users, "user")].map(|it| counted(it.0, it.1));
         outln!(out, "Exported {topics}, {groups} and {users} to {}.", path.display());
     })
-}
-
-/// No other user can open the new content at any time. A pipe or a device is written to, not replaced.
-fn write_secret(path: &Path, content: &[u8]) -> io::Result<()> {
-    if fs::metadata(path).is_ok_and(|existing| !existing.is_file()) {
-        return fs::write(path, content);
-    }
-    let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let directory = target.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    fs::create_dir_all(directory)?;
-    let mut file = tempfile::Builder::new().permissions(Permissions::from_mode(OWNER_ONLY)).tempfile_in(directory)?;
-    io::Write::write_all(&mut file, content)?;
-    file.as_file().sync_all()?;
-    file.persist(&target).map(drop).map_err(|error| error.error)
 }
 
 const DIFF: Command = Command::query("diff", "Shows what apply would change", |context| Box::pin(diff(context)))

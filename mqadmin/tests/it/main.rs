@@ -7,6 +7,7 @@ mod compare;
 mod doctor;
 mod drain;
 mod file;
+mod links;
 mod listeners;
 mod mistakes;
 mod old_versions;
@@ -15,6 +16,7 @@ mod produce;
 mod production;
 mod stream_jobs;
 mod targets;
+mod trace_rights;
 
 use remoting::RequestCode;
 use serde_json::Value;

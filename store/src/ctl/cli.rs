@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::io::{self, BufWriter, ErrorKind, IsTerminal, Write};
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -171,6 +171,9 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
 /// False when something does not fit or differs.
 fn run(options: &Options, out: &mut dyn Write) -> Result<bool, CtlError> {
     let conf = options.conf.as_deref();
+    for path in copied_or_changed_paths(&options.command, conf) {
+        config::destination::check_links(&path).map_err(|source| super::read_error(&path, source))?;
+    }
     let open = |dir: &PathBuf| StoreDir::open(dir, conf);
     match &options.command {
         Command::Dump { dir, what, topic, queue } => {
@@ -211,6 +214,31 @@ fn run(options: &Options, out: &mut dyn Write) -> Result<bool, CtlError> {
             ctl::from_dledger(&run, &mut progress(), out).map(|()| true)
         }
         Command::Diff { a, b } => ctl::diff(&open(a)?, &open(b)?, out).map(|differences| differences == 0),
+    }
+}
+
+/// Returns the paths in which a link could make the command write another file, or hand out a copy of one.
+fn copied_or_changed_paths(command: &Command, conf: Option<&Path>) -> Vec<PathBuf> {
+    // The command itself reports a store that cannot be opened.
+    let of_store = |root: &PathBuf| match StoreDir::open_any(root, conf) {
+        Ok(store) => store.log_dirs.into_iter().chain(store.conf).chain([store.root]).collect(),
+        Err(_) => vec![root.clone()],
+    };
+    match command {
+        Command::Backup { store, dir, .. } => [of_store(store), vec![dir.clone()]].concat(),
+        // The scratch directory may be shared, and the trial uses only a new directory in it.
+        Command::VerifyBackup { dir, trial_restore: Some(scratch), .. } => {
+            vec![dir.clone(), super::backup::trial_store(scratch)]
+        }
+        Command::Restore { dir, store, log_dirs, .. } => [&[dir.clone(), store.clone()], &log_dirs[..]].concat(),
+        Command::ImportRocksdb { dir } | Command::Export { dir } | Command::Truncate { dir, .. } => of_store(dir),
+        Command::FromDledger { from, to: Some(to), .. } => vec![from.clone(), to.clone()],
+        Command::Dump { .. }
+        | Command::Check { .. }
+        | Command::ListBackups { .. }
+        | Command::VerifyBackup { trial_restore: None, .. }
+        | Command::FromDledger { to: None, .. }
+        | Command::Diff { .. } => Vec::new(),
     }
 }
 

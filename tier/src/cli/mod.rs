@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use config::BrokerSetup;
+use config::{BrokerSetup, TierConfig};
 use structopt::StructOpt;
 
 use self::export::Scope;
@@ -124,6 +124,9 @@ fn run(command: &Command, out: &mut dyn Write) -> Result<ExitCode> {
     setup.complete().map_err(Error::local)?;
     let is_off = || Error::Local(format!("{} does not turn tiered storage on", target.config.display()));
     let config = setup.tier().ok_or_else(is_off)?;
+    for dir in changed_directories(command, &setup, &config) {
+        config::destination::check_links(&dir).map_err(Error::local)?;
+    }
     let (bucket, runtime) = (Arc::new(connect::open(&config, &setup.broker)?), crate::runtime()?);
     runtime.block_on(async {
         if let Command::Probe(_) = command {
@@ -169,6 +172,20 @@ fn run(command: &Command, out: &mut dyn Write) -> Result<ExitCode> {
         }
         Ok(ExitCode::SUCCESS)
     })
+}
+
+/// Returns the local directories in which a command may write.
+fn changed_directories(command: &Command, setup: &BrokerSetup, tier: &TierConfig) -> Vec<PathBuf> {
+    let of_tier = (!tier.is_s3()).then(|| PathBuf::from(&tier.path));
+    let of_broker = setup.store.commit_log_dirs().into_iter().chain([setup.store.root_dir()]);
+    match command {
+        Command::Status(_) | Command::Verify(_) => Vec::new(),
+        Command::Probe(_) => of_tier.into_iter().collect(),
+        Command::Export { to, .. } => of_broker.chain(of_tier).chain(to.clone()).collect(),
+        Command::RollForward { .. } | Command::Truncate(_) | Command::AcceptGap(_) => {
+            of_broker.chain(of_tier).collect()
+        }
+    }
 }
 
 fn say(out: &mut dyn Write, line: impl std::fmt::Display) -> Result<()> {

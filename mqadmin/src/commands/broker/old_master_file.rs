@@ -1,11 +1,12 @@
 //! The configuration file of the master that `promote --conf` replaces.
 
-use std::os::unix::fs::{MetadataExt, chown};
+use std::fs::Metadata;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
+use config::destination::Destination;
 use config::properties::Properties;
-use config::replace::{beside, replace};
+use config::replace::{FileAccess, beside};
 
 use crate::Failure;
 
@@ -17,7 +18,7 @@ impl<'a> OldMasterFile<'a> {
     /// Checks that the file belongs to the master `name` with this store, and that this user can replace it.
     pub(super) fn open(path: &'a Path, name: &str, store: &Path) -> Result<OldMasterFile<'a>, Failure> {
         let file = OldMasterFile(path);
-        let keys = file.read().map_err(|error| file.failure(error))?;
+        let (keys, original) = Destination::of(path).and_then(|it| read(&it)).map_err(|error| file.failure(error))?;
         let value = |key| keys.get(key).map(str::trim);
         if let Some(other) = value("brokerName").filter(|other| *other != name) {
             return Err(file.failure(format!("it belongs to {other}, not to {name}")));
@@ -32,9 +33,10 @@ impl<'a> OldMasterFile<'a> {
         if let Some(other) = root.filter(|root| root.canonicalize().ok() != store.canonicalize().ok()) {
             return Err(file.failure(format!("it belongs to the store {}", other.display())));
         }
-        let probe = beside(path, ".probe");
-        let written = file.write_like_original(&probe, b"");
-        _ = fs::remove_file(&probe);
+        let written = Destination::of_entry(&beside(path, ".probe")).and_then(|mut probe| {
+            probe.replace(b"", FileAccess::ModeAndOwnerOf(&original))?;
+            probe.remove()
+        });
         written.map_err(|error| file.failure(format!("this user cannot replace it: {error}")))?;
         Ok(file)
     }
@@ -50,38 +52,31 @@ impl<'a> OldMasterFile<'a> {
     /// Saves a copy, and sets the keys of a slave. It changes nothing if the file has them already.
     pub(super) fn make_slave(&self, id: i64) -> Result<(), Failure> {
         let change = || {
-            let mut keys = self.read()?;
+            let mut file = Destination::of(self.0)?;
+            let (mut keys, original) = read(&file)?;
             let own_id = keys.get("brokerId").and_then(|id| id.trim().parse::<i64>().ok());
             if keys.get("brokerRole") == Some("SLAVE") && own_id.is_some_and(|id| id > 0) {
                 return Ok(());
             }
-            self.write_like_original(&self.copy_path(), &keys.to_bytes())?;
+            // The file has passwords, and the broker may run as another user.
+            let access = FileAccess::ModeAndOwnerOf(&original);
+            Destination::of_entry(&self.copy_path())?.replace(&keys.to_bytes(), access)?;
             keys.set("brokerRole", "SLAVE");
             keys.set("brokerId", &id.to_string());
-            self.write_like_original(self.0, &keys.to_bytes())
+            file.replace(&keys.to_bytes(), access)
         };
         change().map_err(|error: io::Error| self.failure(error))
-    }
-
-    fn read(&self) -> io::Result<Properties> {
-        let bytes = fs::read(self.0)?;
-        if bytes.contains(&0) {
-            return Err(io::Error::other("it is not in UTF-8; omit --conf, and set the two keys yourself"));
-        }
-        Properties::parse(&bytes).map_err(io::Error::other)
-    }
-
-    /// The file has passwords, and the broker may run as another user. So `path` gets its permissions and its owner.
-    fn write_like_original(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        let original = fs::metadata(self.0)?;
-        if !path.exists() {
-            fs::File::create(path)?.set_permissions(original.permissions())?;
-        }
-        replace(path, content)?;
-        chown(path, Some(original.uid()), Some(original.gid()))
     }
 
     fn failure(&self, reason: impl std::fmt::Display) -> Failure {
         Failure::new(format!("cannot use {}: {reason}", self.0.display()))
     }
+}
+
+fn read(file: &Destination) -> io::Result<(Properties, Metadata)> {
+    let (bytes, metadata) = file.read()?;
+    if bytes.contains(&0) {
+        return Err(io::Error::other("it is not in UTF-8; omit --conf, and set the two keys yourself"));
+    }
+    Ok((Properties::parse(&bytes).map_err(io::Error::other)?, metadata))
 }

@@ -41,6 +41,8 @@ async fn promote(context: &Context) -> Result<(), Failure> {
     let wait = context.duration("wait")?.unwrap_or(DEFAULT_WAIT);
     let grace = context.duration("grace")?.unwrap_or(DEFAULT_GRACE);
     let store = context.get("store").map(Path::new);
+    // The command sends files of the store to another host.
+    store.map_or(Ok(()), config::destination::check_links).map_err(Failure::new)?;
     let name = context.required("b")?;
     let file = match (context.get("conf"), store) {
         (Some(path), Some(store)) => Some(OldMasterFile::open(Path::new(path), name, store)?),

@@ -3,9 +3,10 @@
 mod cluster;
 mod pop;
 
-use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
+
+use config::destination;
+use config::replace::FileAccess;
 
 use crate::{Command, Failure};
 
@@ -14,10 +15,5 @@ pub(super) const COMMANDS: &[Command] =
 
 /// Writes a file completely or not at all, and creates its directory. A pipe or a device is written to, not replaced.
 pub(super) fn write_file(path: &Path, content: &[u8]) -> Result<(), Failure> {
-    let written = match fs::metadata(path) {
-        Ok(existing) if !existing.is_file() => fs::write(path, content),
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        _ => config::replace::replace(path, content),
-    };
-    written.map_err(|error| Failure::file(path, error))
+    destination::write(path, content, FileAccess::Inherited).map_err(|error| Failure::file(path, error))
 }

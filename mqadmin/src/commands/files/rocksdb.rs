@@ -1,11 +1,11 @@
 //! The metadata that a Java broker keeps in RocksDB.
 
-use std::fs;
 use std::path::Path;
 
 use admin::brokers::RocksDbTable;
 use admin::{Entries, Replicas, Target};
-use config::replace::beside;
+use config::destination::Destination;
+use config::replace::{FileAccess, beside};
 use serde_json::{Value, json};
 
 use super::table::{Member, Table};
@@ -93,7 +93,11 @@ async fn convert_on_brokers(context: &Context, kinds: &[RocksDbTable]) -> Result
 
 fn write_with_backup(path: &Path, content: &[u8]) -> Result<(), Failure> {
     if path.is_file() {
-        write_file(&beside(path, ".bak"), &fs::read(path).map_err(|error| Failure::file(path, error))?)?;
+        let (old, original) =
+            Destination::of(path).and_then(|it| it.read()).map_err(|error| Failure::file(path, error))?;
+        let backup = beside(path, ".bak");
+        let written = Destination::of_entry(&backup).and_then(|mut it| it.replace(&old, FileAccess::ModeOf(&original)));
+        written.map_err(|error| Failure::file(&backup, error))?;
     }
     write_file(path, content)
 }

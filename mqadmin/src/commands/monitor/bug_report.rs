@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env::consts::{ARCH, OS};
-use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
 use admin::configuration::Server;
 use admin::snapshot::Snapshot;
 use admin::{Admin, Entries};
+use config::destination::Destination;
 use config::secret;
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -101,5 +101,6 @@ fn may_have_url_credentials(value: &str) -> bool {
 
 /// Never replaces a file, and leaves no incomplete one.
 fn create_file(path: &Path, text: &str) -> io::Result<()> {
-    File::create_new(path)?.write_all(text.as_bytes()).inspect_err(|_| drop(fs::remove_file(path)))
+    let destination = Destination::of_entry(path)?;
+    destination.create_new()?.write_all(text.as_bytes()).inspect_err(|_| drop(destination.remove()))
 }

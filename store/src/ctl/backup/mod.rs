@@ -41,6 +41,7 @@ use std::path::Path;
 pub use self::create::{Backup, backup};
 pub(super) use self::restore::salvage;
 pub use self::restore::{Restore, restore};
+pub(super) use self::verify::trial_store;
 pub use self::verify::{VerifyBackup, list_backups, verify_backup};
 use super::CtlError;
 

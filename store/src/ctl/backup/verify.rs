@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use chrono::{DateTime, SecondsFormat};
 
@@ -81,12 +81,17 @@ pub fn verify_backup(
     let Some(dir) = run.trial_restore.filter(|_| is_restorable) else { return Ok(errors) };
     create_private_dir(dir)?;
     // Only a directory that was created here is removed.
-    let store = dir.join(format!("trial-restore-{}", std::process::id()));
+    let store = trial_store(dir);
     fs::DirBuilder::new().mode(0o700).create(&store).map_err(|source| read_error(&store, source))?;
     let trial = Restore { dir: run.dir, number: Some(number), store: &store, log_dirs: &[], conf: run.conf };
     let restored = restore_files(&trial, OnCorrupt::Fail, progress, out).map(|rebuilt| rebuilt.differences.len());
     let removed = fs::remove_dir_all(&store).map_err(|source| read_error(&store, source));
     restored.and_then(|errors| removed.map(|()| errors))
+}
+
+/// Returns the directory below `scratch` in which this process restores a backup on trial.
+pub(crate) fn trial_store(scratch: &Path) -> PathBuf {
+    scratch.join(format!("trial-restore-{}", std::process::id()))
 }
 
 /// The time of the recovery point, in UTC.

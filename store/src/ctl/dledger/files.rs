@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use config::store_layout;
@@ -40,7 +40,9 @@ pub(super) fn copy_directory(old: &Path, dir: &Path, name: &str) -> Result<(), C
 }
 
 fn copy_tree(from: &Path, to: &Path) -> Result<(), CtlError> {
-    fs::create_dir_all(to).map_err(|source| read_error(to, source))?;
+    // The directory of the users has their passwords, so a copy is not more open than its original.
+    let mode = fs::metadata(from).map_err(|source| read_error(from, source))?.mode() & 0o777 | 0o700;
+    fs::DirBuilder::new().recursive(true).mode(mode).create(to).map_err(|source| read_error(to, source))?;
     for path in list(from)? {
         let copy = to.join(named(&path));
         if path.is_dir() {
@@ -56,7 +58,8 @@ fn copy_tree(from: &Path, to: &Path) -> Result<(), CtlError> {
 pub(super) fn copy_file(from: &Path, to: &Path) -> Result<(), CtlError> {
     let copy = || {
         let old = File::open(from)?;
-        let new = File::create(to)?;
+        let mode = old.metadata()?.mode() & 0o777 | 0o600;
+        let new = File::options().write(true).create(true).truncate(true).mode(mode).open(to)?;
         let len = old.metadata()?.len();
         new.set_len(len)?;
         let (mut piece, mut at) = (vec![0; PIECE.min(len as usize)], 0);
