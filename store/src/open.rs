@@ -29,7 +29,7 @@ use crate::name_case::NameCase;
 use crate::options::StoreOptions;
 use crate::queue::{QueueTable, TableOptions};
 use crate::recovery::log::Checks;
-use crate::recovery::{LastStop, Recovery};
+use crate::recovery::{LastStop, Recovery, sync_store};
 
 impl Core {
     /// See [`crate::Store::open`], and for `hides_rest` [`crate::Store::open_replica`]. The threads are not started
@@ -44,9 +44,12 @@ impl Core {
         let point = |point| failpoint::hit(point).map_err(|source| io_error(&root, source));
         let lock = StoreLock::take(&root)?;
         let abort = AbortFile::new(&root);
-        let left = abort.read()?;
-        let stop = LastStop::of(left.as_ref());
+        let mut left = abort.read()?;
         check::check_log(&config, left.as_ref())?;
+        if let Some(left) = &mut left {
+            sync_store(&config, &abort, left);
+        }
+        let stop = LastStop::of(left.as_ref());
         for dir in config.commit_log_dirs().into_iter().chain([root.join("consumequeue"), root.join("index")]) {
             create_dir(&dir).map_err(|source| io_error(&dir, source))?;
         }

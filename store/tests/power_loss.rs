@@ -1,6 +1,7 @@
 //! Simulated power losses under load. Each file keeps its synced content and any part of the later pages. Names
 //! are kept if their directory was synced, together with the first few later changes. After recovery every
-//! message that was on disk must be at its position, and no unknown message may appear.
+//! message that was on disk must be at its position, and no unknown message may appear. A kill keeps the pages that are
+//! not synced, until a later power loss.
 //!
 //! The model receives syncs and changes of names through `store::failpoint`, so only one store runs at a time.
 //! `POWER_LOSS_SEED=n` repeats a round, `POWER_LOSS_ROUNDS=n` sets the number of rounds.
@@ -204,6 +205,68 @@ fn pages_of_a_failed_sync_are_written_again() {
     }
 }
 
+/// The next process accepts what a killed one has left in the page cache, so it must sync all of it.
+#[test]
+fn a_power_loss_takes_nothing_that_was_recovered_after_a_kill() {
+    let _one = ONE.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+    const RARE_FLUSHES: &str = "flushIntervalCommitLog=3600000\nflushCommitLogThoroughInterval=3600000\n\
+                                enableConsumeQueueExt=true\nmappedFileSizeConsumeQueueExt=4000\n";
+    play(12, |seed| {
+        let mut random = Random(seed);
+        let dir = Dir::new().with(RARE_FLUSHES);
+        let device = Device::over(&dir.root());
+        let store = dir.open();
+        let send_some = |topic: &str, count: u64| {
+            for number in 0..count {
+                send(&store, topic, (number % 2) as i32, &format!("{topic}{number}"), &[b'x'; 300]);
+            }
+        };
+        send_some("Old", 1 + random.below(300));
+        send_some("Deleted", 3);
+        store.sync_all().unwrap();
+        store.delete_topic("Deleted");
+        send_some("New", 1 + random.below(300));
+        // The kill has come between the write of a table and its sync.
+        let table = "config/table.json";
+        std::fs::create_dir_all(dir.path("config")).unwrap();
+        std::fs::write(dir.path(table), "{}").unwrap();
+        let (dir, device) = device.kill(&dir, || store.close());
+
+        let store = dir.open();
+        let known = messages(&store);
+        if random.below(2) == 0 {
+            store.close();
+        }
+        let lost = device.cut(&mut random, |image| Dir::new().holding(image)).with(RARE_FLUSHES);
+        drop(device);
+        store.close();
+        assert_eq!(std::fs::read_to_string(lost.path(table)).ok().as_deref(), Some("{}"), "seed {seed}");
+        assert_eq!(lost.open().findings(), [], "seed {seed}");
+        check(&format!("seed {seed}"), &lost, &known, &[], &[]);
+    });
+}
+
+#[test]
+fn a_failed_sync_after_a_kill_does_not_stop_the_startup() {
+    let _one = ONE.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+    let dir = Dir::new();
+    let device = Device::over(&dir.root());
+    let store = dir.open();
+    send(&store, "T", 0, "first", b"synced");
+    store.sync_all().unwrap();
+    send(&store, "T", 0, "second", b"not synced");
+    send(&store, "T", 0, "third", b"not synced");
+    let known = messages(&store);
+    let (dir, device) = device.kill(&dir, || store.close());
+    device.fail_sync(&dir.path("consumequeue/T/0"));
+    failpoint::arm(Some(Plan { point: Point::QueueSync, action: Action::Fail(5), after: 0, times: 1 }));
+    let store = dir.open();
+    failpoint::arm(None);
+    assert_eq!(messages(&store), known);
+    let stop = std::fs::read_to_string(dir.path("abort.bak")).unwrap();
+    assert!(stop.contains("sync-failed"), "{stop}");
+}
+
 /// The timer's topic: message `i` has queue offset `i` and lies at `100 * i` in the commitlog.
 struct TimerTopic;
 
@@ -297,6 +360,25 @@ fn timed_messages_survive_a_failed_sync_and_a_power_loss() {
         drop(timer);
         let timer = Timer::open(&lost.root());
         assert_eq!((timer.taken, timer.waiting()), (300, (0..300).collect()), "{point:?}, seed {seed}");
+    }
+}
+
+#[test]
+fn slots_of_a_killed_timer_survive_a_later_power_loss() {
+    let _one = ONE.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+    for seed in 1..=4 {
+        let dir = Dir::new();
+        let mut timer = Timer::open(&dir.root());
+        timer.take(200);
+        timer.save().unwrap();
+        let device = Device::over(&dir.root());
+        timer.take(202);
+        let (dir, device) = device.kill(&dir, || drop(timer));
+        let timer = Timer::open(&dir.root());
+        timer.save().unwrap();
+        let lost = device.cut(&mut Random(seed), |image| Dir::new().holding(image));
+        let timer = Timer::open(&lost.root());
+        assert_eq!((timer.taken, timer.waiting()), (202, (0..202).collect()), "seed {seed}");
     }
 }
 

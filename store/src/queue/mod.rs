@@ -43,6 +43,7 @@ pub(crate) use ext::is_address;
 pub use mapped::limit_mapped_files;
 pub(crate) use mark::ByMark;
 pub use mark::mark;
+pub(crate) use sync::sync_file_systems;
 #[cfg(feature = "failpoints")]
 pub use table::limit_lite_topics;
 pub(crate) use table::{CompactedLogs, configured_batch_topics};

@@ -13,7 +13,7 @@ use crate::failpoint::{self, Event, Point};
 ///
 /// # Errors
 /// A device failed.
-pub(super) fn all(dirs: &[&PathBuf]) -> Result<(), StoreError> {
+pub(crate) fn sync_file_systems(dirs: &[&PathBuf]) -> Result<(), StoreError> {
     let mut done = BTreeSet::new();
     for dir in dirs.iter().filter(|dir| dir.is_dir()) {
         sync_once(dir, &mut done).map_err(|source| StoreError::Io { path: dir.to_path_buf(), source })?;
@@ -23,10 +23,10 @@ pub(super) fn all(dirs: &[&PathBuf]) -> Result<(), StoreError> {
 
 /// Syncs the file system of a directory; `done` are the devices that are synced already.
 fn sync_once(dir: &Path, done: &mut BTreeSet<u64>) -> io::Result<()> {
-    let file = File::open(dir).map_err(of_open)?;
-    if !done.insert(file.metadata()?.dev()) {
+    if !done.insert(dir.metadata()?.dev()) {
         return Ok(());
     }
+    let file = File::open(dir).map_err(of_open)?;
     failpoint::hit(Point::QueueSync).map_err(of_sync)?;
     failpoint::tell(Event::SyncingAll(dir));
     platform::sync_file_system(&file).map_err(of_sync)?;

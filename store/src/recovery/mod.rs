@@ -11,9 +11,9 @@
 //! The log never ends before the recovery point in the checkpoint. Invalid bytes before it are corrupt: they stay, with
 //! their queue offsets, and are reported for a repair. So do later ones that no crash explains.
 //!
-//! Except after a clean stop, recovery writes and syncs all bytes behind the position in the checkpoint again, and
-//! dispatches the records again that queues and index may lack. Bytes behind the end of the log are moved to separate
-//! files. [`UncleanStop::crc_from`] tells for which records a missing part can be detected.
+//! Except after a clean stop, recovery first syncs the whole store. It then writes and syncs all bytes behind the position
+//! in the checkpoint again, and dispatches the records again that queues and index may lack. Bytes behind the end of the
+//! log are moved to separate files. [`UncleanStop::crc_from`] tells for which records a missing part can be detected.
 
 mod cut_log;
 mod cut_off;
@@ -22,6 +22,7 @@ mod entries;
 pub mod log;
 mod prepend_log;
 mod resync_marker;
+mod sync_store;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,6 +30,7 @@ use std::sync::Arc;
 pub use self::cut_log::{cut_log, delete_log};
 use self::log::{Checks, End, Rest, Written};
 pub use self::prepend_log::prepend_log;
+pub(crate) use self::sync_store::sync_store;
 use crate::abort::UncleanStop;
 use crate::checkpoint::Checkpoint;
 use crate::commitlog::CommitLog;

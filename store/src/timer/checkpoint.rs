@@ -18,6 +18,7 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use crate::dirs::{create_dir, sync_parent};
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Event};
 
@@ -112,11 +113,15 @@ impl TimerCheckpoint {
     pub fn open(path: &Path) -> Result<(TimerCheckpoint, Marks), StoreError> {
         let error = |source| io_error(path, source);
         if let Some(dir) = path.parent() {
-            std::fs::create_dir_all(dir).map_err(error)?;
+            create_dir(dir).map_err(error)?;
         }
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path).map_err(error)?;
         let mut page = vec![0; FILE_LEN];
         let len = file.metadata().map_err(error)?.len().min(FILE_LEN as u64) as usize;
+        if len == 0 {
+            failpoint::tell(Event::Created(path));
+            sync_parent(path).map_err(error)?;
+        }
         file.read_exact_at(&mut page[..len], 0).map_err(error)?;
         let differences = differences_from_copy(&page);
         let was_corrupt = differences.as_ref().is_some_and(|differences| differences.len() == 1);

@@ -208,6 +208,10 @@ impl TimerLog {
                 segment.sync_all().map_err(error)?;
                 crate::dirs::sync_dir(self.segments.dir()).map_err(|source| io_error(self.segments.dir(), source))?;
             }
+            if from == 0 && segment.base() == 0 {
+                // The log's directory is new, and so is the wheel beside it.
+                crate::dirs::sync_parent(self.segments.dir()).map_err(error)?;
+            }
             let end = (to - segment.base()).min(segment.len() as u64) as usize;
             failpoint::hit(Point::TimerLogFlush).and_then(|()| segment.flush(start..end)).map_err(error)?;
         }

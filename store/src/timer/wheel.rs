@@ -83,7 +83,8 @@ impl Wheel {
             live: Slots::new(SLOTS),
             total: AtomicI64::new(0),
             reserved: AtomicU64::new(0),
-            dirty: AtomicU64::new(0),
+            // The last timer may have changed any piece without a sync.
+            dirty: AtomicU64::new((1 << WHEEL_LEN.div_ceil(PIECE)) - 1),
         };
         Ok((wheel, there))
     }
@@ -283,18 +284,17 @@ impl Wheel {
         self.dirty.fetch_or(1 << (at / PIECE), Ordering::Release);
     }
 
-    /// Flushes the changed parts of the file.
+    /// Flushes the changed parts of the file with one sync. The first call covers the whole file.
     ///
     /// # Errors
     /// The device failed.
     pub fn flush(&self) -> Result<(), StoreError> {
         let dirty = self.dirty.swap(0, Ordering::AcqRel);
-        for piece in (0..64).filter(|piece| dirty >> piece & 1 == 1) {
-            failpoint::hit(Point::TimerWheelFlush)
-                .and_then(|()| self.cells.flush(piece * PIECE..(piece + 1) * PIECE))
-                .map_err(|source| io_error(self.cells.path(), source))?;
-        }
-        Ok(())
+        let Some(last) = dirty.checked_ilog2() else { return Ok(()) };
+        let range = dirty.trailing_zeros() as usize * PIECE..WHEEL_LEN.min((last as usize + 1) * PIECE);
+        failpoint::hit(Point::TimerWheelFlush)
+            .and_then(|()| self.cells.flush(range))
+            .map_err(|source| io_error(self.cells.path(), source))
     }
 
     /// Copies bytes of the file out.

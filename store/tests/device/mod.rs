@@ -15,7 +15,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use parking_lot::{Mutex, RwLock};
 use store::failpoint::{self, Event};
 
-use super::faults_support::{Image, other_boot};
+use super::faults_support::{Dir, Image, other_boot};
 use super::load_support::Random;
 
 /// Configuration with the most frequent flushes.
@@ -143,6 +143,10 @@ impl Device {
             }
             state.dirs.insert(dir);
         }
+        Device::with_state(root, state)
+    }
+
+    fn with_state(root: &Path, state: State) -> Device {
         let device = Device { root: root.to_owned(), power: Arc::default(), state: Arc::new(Mutex::new(state)) };
         let (power, state, root) = (Arc::clone(&device.power), Arc::clone(&device.state), device.root.clone());
         failpoint::observe(Some(Arc::new(move |event| {
@@ -161,6 +165,23 @@ impl Device {
             abort.parts.values_mut().for_each(|bytes| other_boot(bytes));
         }
         with(&image)
+    }
+
+    /// Simulates a kill while nothing is appended. The next process uses the returned directory. It finds everything that
+    /// was written, but a later power loss on the returned disk can still take what was not synced. `close` must close the
+    /// old store, which has no effect on them.
+    pub fn kill(self, dir: &Dir, close: impl FnOnce()) -> (Dir, Device) {
+        let (left, state) = {
+            let _stopped = self.power.write();
+            failpoint::observe(None);
+            let left = dir.copy();
+            let state = std::mem::take(&mut *self.state.lock()).of_copy(&self.root, &left.root());
+            (left, state)
+        };
+        drop(self);
+        close();
+        let device = Device::with_state(&left.root(), state);
+        (left, device)
     }
 
     /// Simulates a failed sync of a file, or of the files in a directory: the system has all their pages and considers
@@ -189,6 +210,52 @@ impl Drop for Device {
 }
 
 impl State {
+    /// Returns the same state for a copy of the files, which has other paths and inodes.
+    fn of_copy(mut self, from: &Path, to: &Path) -> State {
+        let moved = |path: &Path| to.join(path.strip_prefix(from).expect("below the root"));
+        let (mut copies, mut open) = (HashMap::new(), HashMap::new());
+        let mut todo = vec![from.to_owned()];
+        while let Some(path) = todo.pop() {
+            if let Ok(entries) = fs::read_dir(&path) {
+                todo.extend(entries.map(|entry| entry.expect("an entry").path()));
+            } else if let (Ok(original), Ok(copy)) = (fs::metadata(&path), File::open(moved(&path))) {
+                // The store does not report the creation of every file.
+                if self.open.remove(&original.ino()).is_none() {
+                    self.changes.push(Change::Created(path, original.ino()));
+                }
+                let inode = copy.metadata().expect("an open file").ino();
+                copies.insert(original.ino(), inode);
+                open.insert(inode, copy);
+            }
+        }
+        // The remaining files are removed, but a power loss may bring them back.
+        copies.extend(self.open.keys().map(|inode| (*inode, *inode)));
+        open.extend(self.open);
+        let copy_of = |inode: u64| copies.get(&inode).copied();
+        let name = |(path, inode): (PathBuf, u64)| Some((moved(&path), copy_of(inode)?));
+        let change = |change| {
+            Some(match change {
+                Change::Created(path, inode) => Change::Created(moved(&path), copy_of(inode)?),
+                Change::Renamed(old, new, inode) => Change::Renamed(moved(&old), moved(&new), copy_of(inode)?),
+                Change::Removed(path) => Change::Removed(moved(&path)),
+                Change::RemovedDir(dir, files) => {
+                    Change::RemovedDir(moved(&dir), files.into_iter().filter_map(name).collect())
+                }
+            })
+        };
+        let taken_for_written = self.taken_for_written.into_iter();
+        State {
+            files: self.files.into_iter().filter_map(|(inode, synced)| Some((copy_of(inode)?, synced))).collect(),
+            open,
+            names: self.names.into_iter().filter_map(name).collect(),
+            dirs: self.dirs.iter().map(|dir| moved(dir)).collect(),
+            changes: self.changes.into_iter().filter_map(change).collect(),
+            taken_for_written: taken_for_written.filter_map(|(inode, pages)| Some((copy_of(inode)?, pages))).collect(),
+            syncing: HashMap::new(),
+            clock: self.clock,
+        }
+    }
+
     fn hear(&mut self, root: &Path, event: &Event<'_>) {
         self.clock += 1;
         let thread = std::thread::current().id();

@@ -54,7 +54,7 @@ impl QueueTable {
             table.export_queue(stored)
         })?;
         if platform::can_sync_file_system() {
-            sync::all(&[&table.shared.simple_dir])?;
+            sync::sync_file_systems(&[&table.shared.simple_dir])?;
         }
         table.storage().remove_directory()?;
         drop(table);

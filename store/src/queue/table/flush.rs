@@ -83,7 +83,7 @@ impl QueueTable {
                 }
             }
         }
-        let synced = sync::all(&[&self.shared.simple_dir, &self.shared.batch_dir]);
+        let synced = sync::sync_file_systems(&[&self.shared.simple_dir, &self.shared.batch_dir]);
         for (queue, what) in begun {
             queue.end_sync(what, synced.is_ok());
             if synced.is_err() {
