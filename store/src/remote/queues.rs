@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::dispatch::Arrival;
+use crate::dispatch::is_in_queue;
 use crate::error::StoreError;
 use crate::lmq::{LiteTopic, split_lite};
 use crate::pending_restore::SavedPosition;
@@ -59,8 +60,9 @@ impl Store {
         }
     }
 
-    /// Limits a reader's saved offset to the end of its queue. It stays if the queue awaits its restore; a queue that
-    /// the remote log lacks then begins there, so that the reader skips no new message.
+    /// Limits a reader's saved offset to the end of its queue, including the messages that are in the log but not readable
+    /// yet. It stays if the queue awaits its restore; a queue that the remote log lacks then begins there, so that the reader
+    /// skips no new message.
     pub fn clamp_position(&self, topic: &str, id: i32, saved: i64) -> i64 {
         let mut positions = self.core().queues.restore().positions.lock();
         let queue_end = self.queue_end(topic, id);
@@ -71,7 +73,19 @@ impl Store {
             positions.push(SavedPosition { topic: topic.to_owned(), queue_id: id, offset: saved, queue_end });
             return saved;
         }
-        saved.min(queue_end)
+        if saved <= queue_end { saved } else { saved.min(self.queue_end_in_log(topic, id)) }
+    }
+
+    /// Returns the end that a queue has once the whole log is dispatched. A replica's queues lack what is not confirmed.
+    fn queue_end_in_log(&self, topic: &str, id: i32) -> i64 {
+        // The position is read first, so each record is either in the queue or after it.
+        let (dispatched, mut end) = (self.dispatched(), self.queue_end(topic, id));
+        self.scan(dispatched..u64::MAX, |_, record| {
+            if record.topic() == topic && record.queue_id() == id && is_in_queue(record) {
+                end = end.max(record.queue_offset().saturating_add(1));
+            }
+        });
+        end
     }
 
     fn queue_end(&self, topic: &str, id: i32) -> i64 {

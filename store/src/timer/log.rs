@@ -84,6 +84,13 @@ impl TimerLog {
         i64::try_from(last.base() + ((records - 1) * RECORD_LEN) as u64).ok()
     }
 
+    /// The position of the record before a position, which is that of another record or an end of the log.
+    pub(super) fn position_before(&self, position: u64) -> Option<u64> {
+        let segment = self.segments.find(position.checked_sub(1)?)?;
+        let records = (segment.len() - BLANK_LEN).min((position - segment.base()) as usize) / RECORD_LEN;
+        Some(segment.base() + (records.checked_sub(1)? * RECORD_LEN) as u64)
+    }
+
     /// The start of the file that contains a position; the position itself without such a file.
     pub(super) fn start_of_file(&self, position: u64) -> u64 {
         self.segments.find(position).map_or(position, |segment| segment.base())

@@ -170,6 +170,7 @@ impl TimerFiles {
             Some(ours) => ours.logged_from.min(end),
             None => known.saturating_sub(IN_FLIGHT).max(files.log.start_of_file(known)).min(end),
         };
+        let logged_from = files.first_position_from(resume, logged_from, options.held);
         files.log.walk(logged_from, |_, record| {
             logged.insert(record.phys);
             true
@@ -204,6 +205,18 @@ impl TimerFiles {
             true
         });
         self.checkpoint.waiting.is_some_and(|counted| waiting < counted)
+    }
+
+    /// Goes back from a position over the records of the messages from a queue offset on. A replica that is ahead of its
+    /// master saves the master's offset, so it reads messages again that it has taken.
+    fn first_position_from(&self, queue_offset: i64, mut position: u64, held: &dyn Held) -> u64 {
+        while let Some(before) = self.log.position_before(position)
+            && let Some(record) = self.log.record(before.cast_signed())
+            && held.queue_offset(record.phys.cast_unsigned()).is_some_and(|offset| offset >= queue_offset)
+        {
+            position = before;
+        }
+        position
     }
 
     fn last_record(&self) -> Option<TimerRecord> {

@@ -16,6 +16,7 @@ use workers::{Job, NextRun, Now, Worker};
 use super::redelivery::DeliveredMessages;
 use super::service::Timer;
 use crate::metadata::stats::now_millis;
+use crate::produce::forward::file_before;
 
 /// A new checkpoint is written each time that the commitlog has grown by so many bytes, which limits the search
 /// after a crash.
@@ -79,6 +80,8 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn of(found: &Found, store: &Store, waiting: i64) -> Progress {
         let phys = DeliveredMessages::start(store, found.since).unwrap_or_else(|| store.wrote().get());
+        // The first slot may be delivered in part, which only this broker's checkpoint can express.
+        let slot_start = (found.delivered > 0).then(|| file_before(store, found.marks.read_time));
         Progress {
             read_time: found.marks.read_time,
             delivered: found.delivered,
@@ -87,7 +90,7 @@ impl Progress {
             handled: found.handled,
             logged_from: found.logged_from,
             phys,
-            slot_phys: phys,
+            slot_phys: slot_start.map_or(phys, |start| start.min(phys)),
             deliveries_end: 0,
             slots_done: 0,
             waiting,

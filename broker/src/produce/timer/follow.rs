@@ -21,6 +21,10 @@ impl TimerJob<'_> {
         let timer = self.timer;
         let wheel = &timer.files.wheel;
         let read_time = wheel.floor(master.read_time);
+        // The master's clock was set back. An earlier progress would also have an earlier log offset.
+        if master.phys >= self.progress.phys && self.forget_slots_from(read_time).is_none() {
+            return false;
+        }
         let mut from = self.progress.read_time.min(read_time);
         self.run = None;
         (self.progress.read_time, self.progress.delivered) = (read_time, 0);
@@ -56,7 +60,7 @@ impl TimerJob<'_> {
         let wheel = &timer.files.wheel;
         let write_time = stored_tick(wheel, &view);
         let (time, _) = slot_of(due, write_time, timer.window, wheel.precision());
-        if wheel.floor(time) < self.progress.read_time || self.logged.remove(&phys) {
+        if self.logged.remove(&phys) || wheel.floor(time) < self.progress.read_time {
             return true;
         }
         let message = Taken {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use config::{BrokerConfig, Live, MessageStoreConfig};
+use config::{BrokerConfig, BrokerRole, Live, MessageStoreConfig};
 use store::record::RecordView;
 use store::record::properties::push;
 use store::timer::Marks;
@@ -49,7 +49,8 @@ impl Bench {
         let broker = Arc::new(Live::new(BrokerConfig::default()));
         let topics = Arc::new(TopicTable::load(&dir.join("config"), broker, &config).unwrap());
         let store_config = Arc::new(Live::new(config));
-        let store = Store::open(StoreOptions {
+        // With the role of a slave it hides what is not confirmed, as in controller mode.
+        let store = Store::open_replica(StoreOptions {
             config: store_config.clone(),
             store_host: host(),
             arrived: None,
@@ -668,4 +669,89 @@ fn a_failover_within_a_slot_repeats_nothing() {
     replica.timer.set_delivering(true);
     settle(&mut worker, replica.now());
     assert_eq!(replica.keys(), keys);
+}
+
+/// Opens a store as a replica, lets it follow the progress in its own files, and promotes it. Returns what is delivered by
+/// a time (ms since the epoch).
+fn delivered_after_promotion(dir: &Path, now: i64, until: i64) -> Vec<String> {
+    let replica = Bench::with(dir, now, |config| config.broker_role = BrokerRole::Slave);
+    replica.timer.set_delivering(false);
+    let mut worker = replica.worker();
+    settle(&mut worker, now);
+    replica.store().set_confirm_offset(u64::MAX, false);
+    replica.store().set_copied(false).unwrap();
+    replica.timer.set_delivering(true);
+    settle(&mut worker, now);
+    settle(&mut worker, until);
+    replica.keys()
+}
+
+#[test]
+fn a_timer_that_is_ahead_of_the_confirmed_queue_takes_nothing_twice() {
+    let dir = tempfile::tempdir().unwrap();
+    let bench = Bench::open(&dir.path().join("a"), start());
+    let mut worker = bench.worker();
+    bench.send("a", 5000, &[]);
+    bench.store().sync_all().unwrap();
+    let older = bench.killed("older");
+    bench.send("b", 5000, &[]);
+    bench.send("c", 5000, &[]);
+    settle(&mut worker, bench.now());
+    bench.save(false);
+    // A power loss has taken the newer queue entries, and the store's newer checkpoint.
+    let lost = bench.killed("lost");
+    copy(&older.join("consumequeue"), &lost.join("consumequeue"));
+    std::fs::copy(older.join("checkpoint"), lost.join("checkpoint")).unwrap();
+    assert_eq!(delivered_after_promotion(&lost, bench.now(), bench.now() + 6000), ["a", "b", "c"]);
+}
+
+#[test]
+fn a_replica_that_is_ahead_of_its_master_takes_nothing_twice_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let bench = Bench::open(&dir.path().join("a"), start());
+    let mut worker = bench.worker();
+    // They fill more than one file of the timer log.
+    let keys: Vec<_> = (0..150).map(|number| format!("{number:03}")).collect();
+    for key in &keys {
+        bench.send(key, 5000, &[]);
+    }
+    settle(&mut worker, bench.now());
+    bench.timer.set_delivering(false);
+    assert!(bench.timer.follow(&marks(&bench, 0, 1), Some(bench.store().wrote().get())));
+    settle(&mut worker, bench.now());
+    bench.save(false);
+    assert_eq!(delivered_after_promotion(&bench.killed("b"), bench.now(), bench.now() + 6000), keys);
+}
+
+#[test]
+fn a_master_that_is_killed_within_a_slot_and_restarts_as_a_replica_repeats_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let bench = Bench::open(&dir.path().join("a"), start());
+    let mut worker = bench.worker();
+    let keys: Vec<_> = (0..BATCH + 10).map(|number| format!("{number:03}")).collect();
+    for key in &keys {
+        bench.send(key, 2000, &[]);
+    }
+    settle(&mut worker, bench.now());
+    let due = bench.now() + 3000;
+    worker.turn(due);
+    assert_eq!(bench.keys().len(), BATCH);
+    bench.save(false);
+    assert_eq!(delivered_after_promotion(&bench.killed("b"), due, due), keys);
+}
+
+#[test]
+fn a_replica_whose_master_has_set_its_clock_back_revives_no_delivered_slot() {
+    let dir = tempfile::tempdir().unwrap();
+    let bench = Bench::open(&dir.path().join("a"), start());
+    bench.timer.set_delivering(false);
+    let mut worker = bench.worker();
+    bench.send("delivered", 2500, &[]);
+    bench.send("waiting", 60_500, &[]);
+    for master_time in [0, 10_000, -10_000] {
+        assert!(bench.timer.follow(&marks(&bench, master_time, 2), Some(bench.store().wrote().get())));
+        settle(&mut worker, bench.now());
+    }
+    bench.save(false);
+    assert_eq!(delivered_after_promotion(&bench.killed("b"), bench.now(), bench.now() + 61_000), ["waiting"]);
 }

@@ -188,7 +188,6 @@ impl<'t> TimerJob<'t> {
 
     /// Handles a clock that was set back: delivered slots are in the future again.
     fn clock_set_back(&mut self, floor: i64) -> Option<()> {
-        let wheel = &self.timer.files.wheel;
         if self.run.is_some() || floor >= self.progress.read_time {
             return Some(());
         }
@@ -196,6 +195,14 @@ impl<'t> TimerJob<'t> {
             by = self.progress.read_time - floor,
             "the system clock was set back: timed messages are delivered by the new time"
         );
+        self.forget_slots_from(floor)?;
+        (self.progress.read_time, self.progress.delivered) = (floor, 0);
+        Some(())
+    }
+
+    /// Clears the delivered slots from a time on, which the next startup would take for waiting ones; `None`: it has failed.
+    pub(super) fn forget_slots_from(&self, floor: i64) -> Option<()> {
+        let wheel = &self.timer.files.wheel;
         let mut time = floor;
         let span = store::timer::SLOTS as i64 * wheel.precision();
         while time < self.progress.read_time && time < floor + span {
@@ -205,7 +212,6 @@ impl<'t> TimerJob<'t> {
             }
             time += wheel.precision();
         }
-        (self.progress.read_time, self.progress.delivered) = (floor, 0);
         Some(())
     }
 
