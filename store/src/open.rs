@@ -27,7 +27,7 @@ use crate::last_broker::LastBroker;
 use crate::lock::StoreLock;
 use crate::name_case::NameCase;
 use crate::options::StoreOptions;
-use crate::queue::{QueueTable, TableOptions};
+use crate::queue::{QueueTable, TableOptions, UnsyncedEntries};
 use crate::recovery::log::Checks;
 use crate::recovery::{LastStop, Recovery, sync_store};
 
@@ -189,6 +189,15 @@ fn load_log(config: &MessageStoreConfig, root: &Path, copied: bool) -> Result<Co
     Ok(log)
 }
 
+/// Returns the queue entries of which parts may be lost. Without an offset in the checkpoint, as from RocketMQ 4, it is
+/// unknown which records recovery dispatches again.
+fn unsynced_entries(stop: LastStop, checkpoint: &Checkpoint) -> Option<UnsyncedEntries> {
+    let in_fingerprint = checkpoint.checkpointed_ends().map_or(0, |ends| ends.last_record);
+    let after = checkpoint.logics_phys_offset.get().max(in_fingerprint);
+    let may_lack_pages = matches!(stop, LastStop::SyncFailed | LastStop::MachineDown);
+    (may_lack_pages && (after > 0 || checkpoint.has_fingerprints())).then_some(UnsyncedEntries { after })
+}
+
 /// The consume queues, and the index when it is enabled.
 type Derived = (Arc<QueueTable>, Option<Arc<Index>>);
 
@@ -207,7 +216,7 @@ fn load_derived(
     // Both can take long, so they are loaded in parallel.
     let (queues, index) = std::thread::scope(|scope| {
         let index = config.message_index_enable.then(|| scope.spawn(load_index));
-        let queues = QueueTable::load(&options, checkpoint.queue_files());
+        let queues = QueueTable::load_intact(&options, checkpoint.queue_files(), unsynced_entries(stop, checkpoint));
         let index = index.map(|index| index.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
         (queues, index.transpose())
     });

@@ -127,7 +127,13 @@ impl Index {
                     files.push(file);
                 }
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    tracing::error!(file = %path.display(), %error, "an index file is damaged: the index is rebuilt from the commitlog from this file on");
+                    // Only full files are synced while the store is open.
+                    let previous_end = files.last().map_or(0, |file| file.end_timestamp());
+                    if trusted.is_some_and(|trusted| number + 1 == count || previous_end >= trusted) {
+                        tracing::info!(file = %path.display(), %error, "the unclean stop has left an index file incomplete: it is rebuilt from the commit log");
+                    } else {
+                        tracing::error!(file = %path.display(), %error, "an index file is damaged: the index is rebuilt from the commitlog from this file on");
+                    }
                     remove(&path).map_err(|error| io_error(&path, error))?;
                     damaged = true;
                 }

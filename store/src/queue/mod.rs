@@ -20,6 +20,7 @@ mod recover;
 mod repair;
 mod sync;
 mod table;
+mod torn;
 mod unit_file;
 mod write_buffer;
 
@@ -48,6 +49,7 @@ pub(crate) use sync::sync_file_systems;
 pub use table::limit_lite_topics;
 pub(crate) use table::{CompactedLogs, configured_batch_topics};
 pub use table::{QueueTable, TableOptions};
+pub(crate) use torn::UnsyncedEntries;
 
 use self::checksums::BlockChecksums;
 use self::database::StoredUnits;

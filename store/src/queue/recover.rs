@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use super::ext::{QueueExt, is_address};
 use super::files::UnitFiles;
-use super::{Queue, Shared, Writer};
+use super::{Queue, Shared, UnsyncedEntries, Writer};
 use crate::error::StoreError;
 use crate::topic_dir;
 use crate::unit::{Entry, Unit};
@@ -29,6 +29,7 @@ impl Queue {
         shared: Arc<Shared>,
         batch: bool,
         first_file: Option<File>,
+        unsynced: Option<UnsyncedEntries>,
     ) -> Result<Queue, StoreError> {
         let (dir, shape) = shared.of(batch);
         let dir = topic_dir::of_queue(dir, &topic, id)?;
@@ -57,10 +58,20 @@ impl Queue {
         let mut end = list.get(from).map_or(0, |file| file.base());
         let (mut last, mut address, mut first, mut stale) = (None::<Entry>, None, None, false);
         let mut damaged = false;
+        // The values of `last` and `address` without the last entry, if that may be torn.
+        let mut before_torn = None;
         for (at, file) in list.iter().enumerate().skip(from) {
             let opened = if at + 1 == list.len() { opened.take() } else { None };
             (end, stale) = file.walk_to_end(opened, |index, bytes| {
-                let entry = Entry::decode(index, bytes).filter(Entry::is_written);
+                let mut entry = Entry::decode(index, bytes).filter(Entry::is_written);
+                if let (Some(unsynced), Some(found)) = (unsynced, entry) {
+                    let position = (index - file.base()) as usize * shape.unit_len;
+                    if unsynced.ends_queue(&found, last, position, bytes) {
+                        entry = None;
+                    } else {
+                        before_torn = unsynced.may_lack_end(&found, position, bytes).then_some((last, address));
+                    }
+                }
                 damaged = entry.zip(last).is_some_and(|(entry, last)| !entry.unit.follows(last.unit));
                 let entry = entry.filter(|_| !damaged);
                 if from == 0 && index == list[0].base() {
@@ -75,7 +86,10 @@ impl Queue {
             }
         }
         if !listed && list.last().is_some_and(|file| file.end() == end) {
-            return Queue::load(topic, id, shared, batch, None);
+            return Queue::load(topic, id, shared, batch, None, unsynced);
+        }
+        if let Some(before) = before_torn.filter(|_| !damaged) {
+            (end, stale, (last, address)) = (end - 1, true, before);
         }
         if damaged {
             tracing::error!(
@@ -88,7 +102,7 @@ impl Queue {
             // Either of the two entries that are out of order may be the corrupt one.
             let from = (end - 1).max(list[0].base());
             files.cut(from, list.iter().find(|file| from < file.end()).map_or(end, |file| file.end()))?;
-            return Queue::load(topic, id, shared, batch, None);
+            return Queue::load(topic, id, shared, batch, None, unsynced);
         } else if list.last().is_some_and(|file| file.base() > end) {
             files.cut(end, end)?;
         }

@@ -30,3 +30,4 @@ mod queue_kinds;
 mod recovery;
 mod recovery_repeats;
 mod store_pool;
+mod torn_entries;

@@ -15,7 +15,7 @@ use crate::java_guard::is_guard;
 use crate::json_file::{JsonFile, Loaded};
 use crate::lmq::is_lmq;
 use crate::name_case::NameCase;
-use crate::queue::{Queue, listing};
+use crate::queue::{Queue, UnsyncedEntries, listing};
 use crate::segment::file_name;
 
 /// A directory that holds the queues of a topic.
@@ -35,27 +35,44 @@ impl QueueTable {
     /// # Errors
     /// A file that does not fit the configuration, or the system's refusal.
     pub fn load(options: &TableOptions, known: u64) -> Result<QueueTable, StoreError> {
-        let table = QueueTable::load_files(options, known)?;
+        QueueTable::load_intact(options, known, None)
+    }
+
+    /// As [`QueueTable::load`], but the queues end before the entries that a power loss may have torn.
+    pub(crate) fn load_intact(
+        options: &TableOptions,
+        known: u64,
+        unsynced: Option<UnsyncedEntries>,
+    ) -> Result<QueueTable, StoreError> {
+        let table = QueueTable::load_files(options, known, unsynced)?;
         table.load_database()?;
         Ok(table)
     }
 
-    fn load_files(options: &TableOptions, known: u64) -> Result<QueueTable, StoreError> {
+    fn load_files(
+        options: &TableOptions,
+        known: u64,
+        unsynced: Option<UnsyncedEntries>,
+    ) -> Result<QueueTable, StoreError> {
         let mut truncated = false;
         if known != 0 {
-            let table = QueueTable::load_by(options, false)?;
+            let table = QueueTable::load_by(options, false, unsynced)?;
             if table.fingerprint() == known {
                 return Ok(table);
             }
             truncated = table.files_missing();
         }
-        let table = QueueTable::load_by(options, true)?;
+        let table = QueueTable::load_by(options, true, unsynced)?;
         // The first load has truncated corrupt files, so the second one finds them intact.
         table.set_files_missing(truncated || table.files_missing());
         Ok(table)
     }
 
-    fn load_by(options: &TableOptions, listed: bool) -> Result<QueueTable, StoreError> {
+    fn load_by(
+        options: &TableOptions,
+        listed: bool,
+        unsynced: Option<UnsyncedEntries>,
+    ) -> Result<QueueTable, StoreError> {
         let table = QueueTable::empty(options);
         let mut found = find(&table.shared.simple_dir, false)?;
         found.extend(find(&table.shared.batch_dir, true)?);
@@ -73,7 +90,7 @@ impl QueueTable {
         // A topic at a time from a common list.
         let load = || -> Result<(), StoreError> {
             while let Some(found) = found.get(next.fetch_add(1, Ordering::Relaxed)) {
-                table.load_topic(found, listed)?;
+                table.load_topic(found, listed, unsynced)?;
             }
             Ok(())
         };
@@ -88,7 +105,12 @@ impl QueueTable {
         Ok(table)
     }
 
-    fn load_topic(&self, Found { topic, dir, batch }: &Found, listed: bool) -> Result<(), StoreError> {
+    fn load_topic(
+        &self,
+        Found { topic, dir, batch }: &Found,
+        listed: bool,
+        unsynced: Option<UnsyncedEntries>,
+    ) -> Result<(), StoreError> {
         let mut loaded = Vec::new();
         let Some((opened, names)) = opened(dir)? else { return Ok(()) };
         let file_len = self.shared.of(*batch).1.file_len() as u64;
@@ -98,7 +120,7 @@ impl QueueTable {
                 false => listing::file(&opened, &format!("{id}/{}", file_name(0))),
             };
             let first = first.filter(|(_, len)| *len == file_len).map(|(file, _)| file);
-            let queue = Queue::load(Arc::clone(topic), id, Arc::clone(&self.shared), *batch, first)?;
+            let queue = Queue::load(Arc::clone(topic), id, Arc::clone(&self.shared), *batch, first, unsynced)?;
             loaded.push((id, Arc::new(queue)));
         }
         if loaded.is_empty() {
