@@ -235,6 +235,7 @@ impl Core {
     /// The system cannot start a thread; [`Core::close`] ends those that were started.
     pub(crate) fn start(core: &Arc<Core>) -> Result<(), StoreError> {
         core.note_files();
+        core.report_missing_files();
         let weak = Arc::downgrade(core);
         core.queues.storage().on_failure(move || {
             if let Some(core) = weak.upgrade() {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use config::MessageStoreConfig;
 use config::setup::{check_directory, check_file};
 
-pub(crate) use self::missing_log::check_log;
+pub(crate) use self::missing_log::{check_log, synced_end};
 use crate::abort::AbortFile;
 use crate::commitlog::CommitLog;
 use crate::compacted::layout::{Sizes, of_kinds};

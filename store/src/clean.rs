@@ -302,8 +302,15 @@ fn trusted_millis() -> i64 {
 fn has_expired(path: &Path, config: &MessageStoreConfig, now: i64) -> bool {
     let retention = Duration::from_secs(u64::try_from(config.file_reserved_time).unwrap_or(0) * 3600);
     let now = UNIX_EPOCH + Duration::from_millis(u64::try_from(now).unwrap_or(0));
-    let modified = std::fs::metadata(path).and_then(|meta| meta.modified());
-    modified.is_ok_and(|modified| now.duration_since(modified).is_ok_and(|age| age >= retention))
+    match std::fs::metadata(path).and_then(|meta| meta.modified()) {
+        Ok(modified) => now.duration_since(modified).is_ok_and(|age| age >= retention),
+        // A file that an operator has removed must not keep all later ones. An empty directory may be an unmounted disk.
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound && path.parent().is_some_and(has_entries),
+    }
+}
+
+fn has_entries(dir: &Path) -> bool {
+    std::fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some())
 }
 
 /// Bytes of all files of the log, the queues and the index.

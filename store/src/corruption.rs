@@ -70,6 +70,8 @@ pub enum Repair {
     Done,
     /// No intact copy was found so far. Readers skip the messages.
     Failed,
+    /// The files of a range of the commit log are missing. Only an operator can put them back.
+    FileMissing,
 }
 
 /// Consecutive messages of a queue.
@@ -121,6 +123,11 @@ impl Finding {
         Finding { kind, path, log_range: 0..0, messages: Vec::new(), repair, found_at: now_millis() }
     }
 
+    /// `path` is the first of the commit log files that are missing.
+    pub(crate) fn of_missing_files(path: PathBuf, log_range: Range<u64>) -> Finding {
+        Finding { log_range, ..Finding::new(FileKind::CommitLog, path, Repair::FileMissing) }
+    }
+
     fn named_messages(&self) -> String {
         self.messages.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
     }
@@ -128,6 +135,10 @@ impl Finding {
     fn log(&self) {
         let (path, messages) = (self.path.display(), self.named_messages());
         match (self.kind, self.repair) {
+            (_, Repair::FileMissing) => tracing::error!(
+                %path, from = self.log_range.start, to = self.log_range.end, messages,
+                "commit log files are missing from this one on: stop the broker, and put them back from a copy"
+            ),
             (FileKind::CommitLog, _) => tracing::error!(
                 %path, from = self.log_range.start, to = self.log_range.end, messages,
                 "the commit log is corrupt here: these messages are not delivered unless a replica repairs them"
@@ -144,6 +155,7 @@ impl fmt::Display for Finding {
             Repair::Pending => "being repaired",
             Repair::Done => "repaired",
             Repair::Failed => "no intact copy",
+            Repair::FileMissing => "missing",
         };
         write!(f, "{repair}: {}", self.path.display())?;
         if !self.log_range.is_empty() {
@@ -184,6 +196,8 @@ pub(crate) struct Corruption {
 struct State {
     /// The corrupt ranges of the commit log by their start. They do not overlap.
     ranges: BTreeMap<u64, CorruptRange>,
+    /// The runs of missing files within the commit log, in their order.
+    missing_files: Vec<Finding>,
     history: VecDeque<Finding>,
     counts: BTreeMap<FileKind, FindingCounts>,
     suspects: Vec<Suspect>,
@@ -359,11 +373,29 @@ impl Corruption {
         state.remember(finding);
     }
 
-    /// The corrupt ranges, and the latest other findings.
+    /// The ranges of [`Corruption::set_missing_files`].
+    pub(crate) fn missing_ranges(&self) -> Vec<Range<u64>> {
+        self.state.lock().missing_files.iter().map(|known| known.log_range.clone()).collect()
+    }
+
+    /// Replaces the findings of missing files, and logs and counts those that have files which were not missing before.
+    pub(crate) fn set_missing_files(&self, findings: Vec<Finding>) {
+        let mut state = self.state.lock();
+        for finding in &findings {
+            let Range { start, end } = finding.log_range;
+            if !state.missing_files.iter().any(|known| known.log_range.start <= start && end <= known.log_range.end) {
+                finding.log();
+                state.counts.entry(FileKind::CommitLog).or_default().found += 1;
+            }
+        }
+        state.missing_files = findings;
+    }
+
+    /// The corrupt ranges, the missing files, and the latest other findings.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let state = self.state.lock();
         let open = state.ranges.values().map(|it| Finding { repair: state.repair_of(it), ..it.finding.clone() });
-        open.chain(state.history.iter().cloned()).collect()
+        open.chain(state.missing_files.iter().chain(&state.history).cloned()).collect()
     }
 
     pub(crate) fn counts(&self, kind: FileKind) -> FindingCounts {

@@ -73,6 +73,7 @@ mod log_dirs_file;
 pub mod loss_mark;
 #[doc(hidden)]
 pub mod marker;
+mod missing_files;
 mod name_case;
 mod open;
 mod options;

@@ -118,7 +118,8 @@ impl Core {
         let complete = || -> Result<bool, StoreError> {
             let flush_now = recovery.dispatch(&dispatcher, &mut syncer, index_cut, from)?;
             point(Point::OpenDispatched)?;
-            let changed = !stop.is_clean() || dispatcher.last() != (0, 0);
+            let is_checkpoint_ahead = checkpoint.logics_phys_offset.get().cast_unsigned() > end.offset;
+            let changed = !stop.is_clean() || dispatcher.last() != (0, 0) || is_checkpoint_ahead;
             if changed {
                 recovery.delete_expired_lite_topics(&deletions)?;
             }

@@ -15,6 +15,12 @@ pub(super) fn corrupt_data(broker: &BrokerState) -> Option<Finding> {
             format!("It has repaired corrupt data in {}. Nothing is lost.", counted(report.repaired, "place")),
             "Check the disk, and replace it if it reports errors. This notice ends when the broker restarts.",
         ),
+        unrepaired if unrepaired == report.missing_files => (
+            Severity::Critical,
+            format!("Its commit log lacks files in {}, so consumers may miss messages.", counted(unrepaired, "place")),
+            "Stop the broker, and copy the files back from another broker of the replica group or from a restored \
+             backup. If they are lost, send the messages again. See docs/troubleshooting.md.",
+        ),
         unrepaired => (
             Severity::Critical,
             format!("It has corrupt data in {}, so messages cannot be delivered.", counted(unrepaired, "place")),

@@ -8,6 +8,7 @@ mod bit_rot;
 mod damage;
 mod lite_topics;
 mod lost_messages;
+mod missing_files;
 mod observe;
 mod power_loss;
 mod replicas;

@@ -126,6 +126,8 @@ pub struct CorruptionReport {
     pub repaired: u64,
     /// The number of the others.
     pub unrepaired: u64,
+    /// The number of the unrepaired findings that are about missing commit log files.
+    pub missing_files: u64,
 }
 
 /// A topic on one broker.

@@ -72,6 +72,7 @@ impl Core {
             tracing::error!(%error, "expired files could not be deleted");
         }
         self.note_changed_files();
+        self.report_missing_files();
         for path in newly_damaged() {
             tracing::error!(
                 path = %path.display(),

@@ -6,6 +6,9 @@
 //! - no consume queue has an entry. Retention never deletes the last log file, so it does not lead here;
 //! - a replica has removed its log for a full resync, which the marker `commitlog-removed` records;
 //! - the machine went down before the first fsync of the log, which the checkpoint shows.
+//!
+//! Startup also stops if the newest files are missing: the log ends before the recovery point in the checkpoint. Every
+//! deliberate truncation lowers that point first. A Java broker's checkpoint has none.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,7 +25,7 @@ use crate::last_broker::LastBroker;
 use crate::queue::{QueueTable, TableOptions};
 use crate::recovery::LastStop;
 use crate::restore_mark::RestoreMark;
-use crate::segment::offset_of;
+use crate::segment::{file_name, offset_of};
 
 /// Checks the files of the commit log against the configuration and the rest of the store. Nothing is written.
 pub(crate) fn check_log(config: &MessageStoreConfig, abort: Option<&UncleanStop>) -> Result<(), StoreError> {
@@ -30,6 +33,7 @@ pub(crate) fn check_log(config: &MessageStoreConfig, abort: Option<&UncleanStop>
     let checkpoint = Checkpoint::open_read_only(&root.join("checkpoint"))?;
     let is_ours = checkpoint.as_ref().is_some_and(Checkpoint::has_fingerprints);
     let last_broker = checkpoint.as_ref().map(|checkpoint| LastBroker::of(checkpoint, abort));
+    let synced_end = checkpoint.as_ref().map_or(0, |checkpoint| synced_end(checkpoint, abort));
     let (last_dispatched, flush_time) = checkpoint
         .map_or((0, 0), |checkpoint| (checkpoint.logics_phys_offset.get(), checkpoint.physic_msg_timestamp.get()));
     let end = CommitLog::check_files(config, u64::try_from(last_dispatched).unwrap_or(0))?;
@@ -43,6 +47,16 @@ pub(crate) fn check_log(config: &MessageStoreConfig, abort: Option<&UncleanStop>
             return Err(failure(dir, io::ErrorKind::Unsupported, what.to_owned()));
         }
         tracing::warn!("{}: the messages in this DLedger log are not served; see docs/migration.md", dir.display());
+    }
+    if let Some(end) = end.filter(|end| *end < synced_end) {
+        let what = format!(
+            "the commit log reached offset {synced_end}, but its files from {} on are missing or empty. Put them back. \
+             If they are lost, run `store-ctl --conf BROKER_CONF truncate {} --at {end} --yes` to start without their \
+             messages; see docs/troubleshooting.md",
+            file_name(end),
+            root.display(),
+        );
+        return Err(failure(root, io::ErrorKind::NotFound, what));
     }
     // Old Java versions leave the offset at 0, and a resync resets only the offset.
     let never_flushed = last_dispatched == 0 && (is_ours || flush_time == 0);
@@ -73,6 +87,14 @@ pub(crate) fn check_log(config: &MessageStoreConfig, abort: Option<&UncleanStop>
         queue.display(),
     );
     Err(failure(root, io::ErrorKind::NotFound, what))
+}
+
+/// Returns the offset up to which the log is known to be on disk. A Java broker may have truncated it since.
+pub(crate) fn synced_end(checkpoint: &Checkpoint, abort: Option<&UncleanStop>) -> u64 {
+    match LastBroker::of(checkpoint, abort) {
+        LastBroker::FerroMq => checkpoint.recovery_point.get().cast_unsigned(),
+        LastBroker::Java => 0,
+    }
 }
 
 /// Rejects a configuration that still names the log from before a restore. That log does not match the restored queues.

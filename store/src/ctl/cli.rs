@@ -118,7 +118,7 @@ enum Command {
         /// The store's directory
         #[structopt(parse(from_os_str))]
         dir: PathBuf,
-        /// The commit log offset that `mqadmin promote --force` has printed
+        /// The commit log offset that `mqadmin promote --force` or a startup error has printed
         #[structopt(long, value_name = "offset")]
         at: u64,
         /// Moves the messages to commitlog-cut [default: only lists them]

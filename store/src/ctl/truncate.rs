@@ -1,4 +1,5 @@
-//! `store-ctl truncate`: sets aside the messages that a former master has, and its promoted standby lacks.
+//! `store-ctl truncate`: sets aside the messages that a former master has, and its promoted standby lacks. It also
+//! accepts the loss of the newest commit log files, without which a broker does not start.
 
 use std::io::Write;
 
@@ -8,6 +9,8 @@ use config::store_layout::LOG_SUPERSEDED;
 use super::dump::describe_record;
 use super::log::LogFile;
 use super::{CtlError, StoreDir};
+use crate::abort::AbortFile;
+use crate::checkpoint::Checkpoint;
 use crate::lock::StoreLock;
 use crate::marker::Marker;
 
@@ -47,7 +50,15 @@ pub(super) fn truncate(store: &StoreDir, offset: u64, mode: Mode, out: &mut dyn 
         marker.create().map_err(|error| invalid(format!("cannot create {}: {error}", marker.path().display())))?;
     }
     if messages == 0 {
-        return Ok(writeln!(out, "The commit log has no message from offset {offset} on.")?);
+        let files_end = files.iter().map(LogFile::end).max().unwrap_or(0);
+        if offset > files_end || synced_end(store)? <= files_end {
+            return Ok(writeln!(out, "The commit log has no message from offset {offset} on.")?);
+        }
+        if mode == Mode::DryRun {
+            return Ok(writeln!(out, "Nothing was changed. With --yes, the missing files are given up.")?);
+        }
+        let end = crate::cut_log(&config_of(store, first), offset)?;
+        return Ok(writeln!(out, "The missing files are given up. The commit log ends at offset {end}.")?);
     }
     if mode == Mode::DryRun {
         return Ok(writeln!(out, "Nothing was changed. With --yes, these {messages} messages are set aside.")?);
@@ -55,6 +66,11 @@ pub(super) fn truncate(store: &StoreDir, offset: u64, mode: Mode, out: &mut dyn 
     out.flush()?;
     crate::cut_log(&config_of(store, first), offset)?;
     Ok(writeln!(out, "These {messages} messages are set aside in commitlog-cut.")?)
+}
+
+fn synced_end(store: &StoreDir) -> Result<u64, CtlError> {
+    let Some(checkpoint) = Checkpoint::open_read_only(&store.root.join("checkpoint"))? else { return Ok(0) };
+    Ok(crate::check::synced_end(&checkpoint, AbortFile::new(&store.root).read()?.as_ref()))
 }
 
 fn config_of(store: &StoreDir, first: &LogFile) -> MessageStoreConfig {

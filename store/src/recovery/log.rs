@@ -48,6 +48,8 @@ pub struct End {
 pub(crate) struct Written {
     /// The end of a record up to which the log was fsynced; 0 when unknown.
     pub(crate) recovery_point: u64,
+    /// The log has had this end, whether or not it was fsynced.
+    pub(crate) reached: u64,
     /// A record that begins before this offset was fsynced.
     pub(crate) synced_before: u64,
     /// So was a record with an earlier store timestamp (ms).
@@ -106,8 +108,14 @@ impl CommitLog {
 
     /// Reads from the start of a file to the first position without a valid record.
     pub fn find_end(&self, from: u64, checks: Checks, progress: Progress) -> End {
-        let unknown =
-            Written { recovery_point: 0, synced_before: 0, synced_until: 0, stale_from: 0, rest: Rest::Empty };
+        let unknown = Written {
+            recovery_point: 0,
+            reached: 0,
+            synced_before: 0,
+            synced_until: 0,
+            stale_from: 0,
+            rest: Rest::Empty,
+        };
         self.find_written_end(from, checks, unknown, progress).0
     }
 
@@ -134,7 +142,9 @@ impl CommitLog {
                         end.last_timestamp = view.store_timestamp();
                         next += view.size() as u64;
                     }
-                    // The blank record of the last file is not part of the log: the next append writes it again.
+                    // The next file may only be missing. If it is put back, the log continues there.
+                    Ok(Entry::Blank(_)) if written.reached >= segment.end() => next = segment.end(),
+                    // Otherwise the blank record of the last file is not part of the log: the next append writes it again.
                     Ok(Entry::Blank(_)) => break,
                     Err(_) if let Some(after) = self.skip_corrupt(&end, checks, written) => {
                         corrupt.push(next..after);

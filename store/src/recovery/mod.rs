@@ -20,6 +20,7 @@ mod cut_off;
 mod dispatch;
 mod entries;
 pub mod log;
+mod loss;
 mod prepend_log;
 mod resync_marker;
 mod sync_store;
@@ -136,6 +137,8 @@ impl Recovery<'_> {
         let (end, corrupt) = self.log.find_written_end(from, self.checks, self.written(), progress);
         // A read error is not the end of the log.
         self.log.segments().check()?;
+        self.note_loss(&end, damaged);
+        let is_log_shorter = self.is_log_shorter(end.offset);
         let mut cut_index = false;
         if self.log.segments().first().is_none() {
             // The log is known to be empty: `check::check_log` has rejected one that is only missing.
@@ -149,14 +152,16 @@ impl Recovery<'_> {
             index.delete_all()?;
             cut_index = true;
         }
-        // Behind the last record of a clean stop stands nothing, and a look there would read the rest of the file.
+        // A clean stop leaves only zeros after the last record, and a look there would read the rest of its file. Any
+        // later file was added since.
         let last = end.last_record.map(|last| last as i64);
-        let is_whole = ours && last == Some(self.checkpoint.logics_phys_offset.get());
+        let is_in_last_file = self.log.segments().last().is_none_or(|file| file.base() < end.offset);
+        let is_whole = ours && last == Some(self.checkpoint.logics_phys_offset.get()) && is_in_last_file;
         let behind = if is_whole { Vec::new() } else { cut_off::save(self.log.segments(), end.offset, self.root)? };
         for file in behind {
             tracing::warn!(
                 end = end.offset, reason = ?end.reason, file = %file.display(),
-                "the commitlog ended in an incomplete record: its bytes were moved to a separate file"
+                "bytes after the end of the commit log were moved to a separate file"
             );
         }
         if self.checkpoint.recovery_point.get().cast_unsigned() > end.offset {
@@ -171,7 +176,10 @@ impl Recovery<'_> {
             );
             self.queues.set_files_missing(true);
         }
-        self.report_lost_queues(damaged, lacks_database);
+        if !is_log_shorter {
+            // The finding would say that nothing is lost.
+            self.report_lost_queues(damaged, lacks_database);
+        }
         let noted = u64::try_from(self.checkpoint.logics_phys_offset.get()).unwrap_or(0);
         let keep = match self.stop {
             // The system considers units written that it could not write. They are added again from the log.
@@ -227,7 +235,8 @@ impl Recovery<'_> {
             _ => u64::MAX,
         };
         let synced_until = checkpoint.physic_msg_timestamp.get();
-        Written { recovery_point, synced_before: noted, synced_until, stale_from, rest }
+        let reached = recovery_point.max(u64::try_from(self.queues.max_phys()).unwrap_or(0));
+        Written { recovery_point, reached, synced_before: noted, synced_until, stale_from, rest }
     }
 
     /// Whether a power loss has left all entries that the checkpoint covers. Newer files may be there or not.

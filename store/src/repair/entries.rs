@@ -235,7 +235,7 @@ impl Core {
     }
 
     /// The messages in each of these ranges of the commit log.
-    pub(super) fn messages_in(&self, ranges: &[Range<u64>]) -> Vec<Vec<QueueRange>> {
+    pub(crate) fn messages_in(&self, ranges: &[Range<u64>]) -> Vec<Vec<QueueRange>> {
         let mut named = vec![Vec::new(); ranges.len()];
         for queue in self.queues.all_in_files() {
             for (range, named) in ranges.iter().zip(&mut named).filter(|(_, it)| it.len() < MAX_NAMED_QUEUES) {

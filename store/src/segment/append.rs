@@ -148,7 +148,7 @@ impl Segment {
         self.map.peek().is_some()
     }
 
-    pub(super) fn is_deleted(&self) -> bool {
+    pub(crate) fn is_deleted(&self) -> bool {
         self.is_deleted.load(Ordering::SeqCst)
     }
 

@@ -150,6 +150,10 @@ fn empty_and_wrongly_sized_log_files() {
         // Remove the file that was created in advance, so that the empty one is the last.
         let _ = fs::remove_file(dir.log_file(base + LOG_FILE));
         size(base, 0)(&dir);
+        let error = dir.try_open().map(drop).unwrap_err().to_string();
+        assert!(error.contains(&format!("{base:020} on are missing or empty")), "{error}");
+        // Without a recovery point it is the new file that a crash has left empty.
+        fs::remove_file(dir.path("checkpoint")).unwrap();
         let (whole, gone) = known.split_at(known.partition_point(|message| message.phys < base));
         check(&format!("an empty last file, {end}"), &dir, whole, gone, &[]);
     }

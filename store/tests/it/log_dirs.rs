@@ -178,7 +178,15 @@ fn a_disk_that_is_not_mounted_stops_the_start() {
     assert_eq!((homes(&store).as_str(), store.queue("T", 0).unwrap().max_offset()), ("a b c a b", count));
     store.close();
     // The directory is removed permanently, and the rest is served. The last message was in the fifth file.
-    let store = open(dirs.config(&["a", "c"], &[]));
+    fs::remove_dir_all(dirs.path("b")).unwrap();
+    let (config, conf, end) = (dirs.config(&["a", "c"], &[]), dirs.path("broker.conf"), (4 * LOG_FILE).to_string());
+    let error = Store::open(options(config.clone())).map(drop).unwrap_err().to_string();
+    assert!(error.contains(&format!("--at {end} --yes")), "{error}");
+    fs::write(&conf, format!("storePathCommitLog={}", config.store_path_commit_log.as_ref().unwrap())).unwrap();
+    let mut remedy = std::process::Command::new(env!("CARGO_BIN_EXE_store-ctl"));
+    remedy.arg("--conf").arg(conf).arg("truncate").arg(config.root_dir()).args(["--at", &end, "--yes"]);
+    assert!(remedy.status().unwrap().success());
+    let store = open(config);
     assert_eq!((homes(&store).as_str(), store.queue("T", 0).unwrap().max_offset()), ("a c a", count - 1));
 }
 

@@ -22,6 +22,7 @@ mod golden;
 mod java_records;
 mod layers;
 mod log_dirs;
+mod missing_files;
 mod names;
 mod odd_contents;
 mod open_store;

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use config::system_names::TRANSACTION_GROUP;
 use remoting::body::fastjson;
 use store::lmq::split_lite;
 use store::record::RecordView;
@@ -25,6 +26,7 @@ use super::{Popper, PopperParts, TopicKind, origin};
 use crate::base::message::properties::Known;
 use crate::base::names;
 use crate::base::queue_search::{log_offset, replayed_record};
+use crate::consume::offset_reuse;
 use crate::metadata::tables::offsets::{Offsets, SnapshotSource};
 use crate::metadata::tables::topics::Ownership;
 
@@ -75,6 +77,10 @@ impl Popper {
         }
         // A replica learns former names from this table, see `former_names`.
         self.parts.topics.persist_if_changed();
+        if self.parts.offsets.saved_log_offset().is_some_and(|saved| saved > self.parts.store.wrote().get()) {
+            // The store cannot notice this loss if only `config/` is left of it.
+            offset_reuse::note_loss(&self.parts.store_config.load());
+        }
         let rewound = self.rewind_positions();
         self.restore_retry_topics();
         let store = &self.parts.store;
@@ -231,7 +237,7 @@ impl Popper {
     }
 
     /// Moves positions back that would skip the next messages of their queue. A queue restarts at offset 0 if it is
-    /// rebuilt after all its messages have expired.
+    /// rebuilt after all its messages have expired. After a loss, [`offset_reuse::take_over`] moves the groups of applications.
     fn rewind_positions(&self) -> usize {
         let store = &self.parts.store;
         let has_expired = store.awaits_restore() || store.retained_start() > 0;
@@ -242,6 +248,7 @@ impl Popper {
             match group {
                 // Its offset is that of the last record that is done.
                 REVIVE_GROUP => Some(clamp(saved().saturating_add(1)) - 1),
+                TRANSACTION_GROUP => Some(clamp(saved())),
                 _ => (has_expired && end() == 0).then(|| clamp(saved())),
             }
         })

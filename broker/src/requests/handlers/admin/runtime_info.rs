@@ -270,6 +270,7 @@ impl RuntimeInfo {
         report.findings = findings.iter().take(MAX_LISTED_FINDINGS).map(ToString::to_string).collect();
         report.repaired = FileKind::ALL.iter().map(|kind| self.store.finding_counts(*kind).repaired).sum();
         report.unrepaired = findings.iter().filter(|finding| finding.repair != Repair::Done).count() as u64;
+        report.missing_files = findings.iter().filter(|finding| finding.repair == Repair::FileMissing).count() as u64;
         serde_json::to_string(&report).ok()
     }
 
