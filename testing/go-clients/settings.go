@@ -64,6 +64,8 @@ func trace(r *run) string {
 type decisions struct {
 	lock   sync.Mutex
 	checks map[string]int
+	// firstChecks has the bodies of the transactions whose first check has arrived here.
+	firstChecks sync.Map
 }
 
 func (d *decisions) ExecuteLocalTransaction(message *primitive.Message) primitive.LocalTransactionState {
@@ -80,6 +82,9 @@ func (d *decisions) CheckLocalTransaction(message *primitive.MessageExt) primiti
 	d.lock.Lock()
 	defer d.lock.Unlock()
 	body := string(message.Body)
+	if message.GetProperty("TRANSACTION_CHECK_TIMES") == "1" {
+		d.firstChecks.Store(body, true)
+	}
 	d.checks[body]++
 	switch word, _, _ := strings.Cut(body, "-"); {
 	case word == "checked":

@@ -1,49 +1,91 @@
 //! Which member of a producer group is asked about an open transaction.
 
-use std::time::Duration;
-
+use futures_util::future::select_all;
 use remoting::RequestCode;
 use serde_json::json;
-use test_cluster::responses::records;
+use store::record::sys_flag::TRANSACTION_COMMIT;
+use test_cluster::responses::{number, records};
 use test_cluster::{Cluster, TestClient, requests};
+use test_support::eventually;
 
-async fn join(producer: &TestClient, client_id: &str) {
-    let body = json!({"clientID": client_id, "consumerDataSet": [], "producerDataSet": [{"groupName": "PG"}]});
-    producer.ok(requests::with_json(RequestCode::HEART_BEAT, &body)).await;
+async fn start(max_checks: usize) -> Cluster {
+    let builder = Cluster::builder().proxies(1).keys("transactionTimeOut=1\ntransactionCheckInterval=100");
+    let cluster = builder.key("transactionCheckMax", max_checks).start().await;
+    for topic in ["Orders", "Payments"] {
+        let request = requests::create_topic(topic, 1).field("attributes", "+message.type=TRANSACTION");
+        cluster.create_topic(request, [0]).await;
+    }
+    cluster
 }
 
-/// Returns the topic of the next transaction that the broker asks about.
-async fn next_check(producer: &TestClient) -> String {
-    let check = producer.next_request_of(RequestCode::CHECK_TRANSACTION_STATE).await;
-    records(&check.body)[0].property("REAL_TOPIC").unwrap().to_owned()
+async fn join(producer: TestClient, client_id: &str) -> TestClient {
+    let body = json!({"clientID": client_id, "consumerDataSet": [], "producerDataSet": [{"groupName": "PG"}]});
+    producer.ok(requests::with_json(RequestCode::HEART_BEAT, &body)).await;
+    producer
+}
+
+/// Returns the number of the next check that a producer gets for the transaction with this body.
+async fn next_check(producer: &TestClient, body: &str) -> usize {
+    loop {
+        let check = producer.next_request_of(RequestCode::CHECK_TRANSACTION_STATE).await;
+        let message = records(&check.body).remove(0);
+        if message.body == body {
+            return message.property("TRANSACTION_CHECK_TIMES").unwrap().parse().unwrap();
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn applications_that_share_a_group_get_the_checks_of_their_own_topics() {
-    let keys = "transactionTimeOut=1\ntransactionCheckInterval=100\ntransactionCheckMax=100000";
-    let mut cluster = Cluster::builder().proxies(1).keys(keys).start().await;
-    for topic in ["Orders", "Payments"] {
-        cluster
-            .create_topic(requests::create_topic(topic, 1).field("attributes", "+message.type=TRANSACTION"), [0])
-            .await;
-    }
-    let orders = TestClient::new(cluster.addr(0));
-    let payments = cluster.proxy(0).client();
-    // A producer sends before its first heartbeat.
-    orders.ok(requests::half_message("Orders", "order")).await;
-    join(&orders, "orders").await;
-    join(&payments, "payments").await;
-    payments.ok(requests::half_message("Payments", "payment")).await;
-    for _ in 0..4 {
-        assert_eq!([next_check(&orders).await, next_check(&payments).await], ["Orders", "Payments"]);
-    }
+async fn a_member_that_has_sent_nothing_commits_for_a_silent_sender() {
+    let cluster = start(15).await;
+    let sender = join(TestClient::new(cluster.addr(0)), "sender").await;
+    let healthy = join(TestClient::new(cluster.addr(0)), "healthy").await;
+    sender.ok(requests::half_message("Orders", "order")).await;
+    let check = healthy.next_request_of(RequestCode::CHECK_TRANSACTION_STATE).await;
+    let (queue_offset, log_offset) = (number(&check, "tranStateTableOffset"), number(&check, "commitLogOffset"));
+    let commit = requests::end_transaction(queue_offset, log_offset, TRANSACTION_COMMIT);
+    healthy.ok(requests::set(commit, "msgId", "order")).await;
+    eventually(async || sender.bodies("Orders", 0).await == ["order"]).await;
+}
 
-    // A restarted instance has sent nothing yet, and is still a better choice than the other application.
-    let restarted = TestClient::new(cluster.addr(0));
-    join(&restarted, "restarted").await;
-    assert!(restarted.next(Duration::from_millis(200)).await.is_none());
-    orders.close();
-    for _ in 0..4 {
-        assert_eq!([next_check(&restarted).await, next_check(&payments).await], ["Orders", "Payments"]);
+#[tokio::test(flavor = "multi_thread")]
+async fn each_transaction_reaches_all_members_and_the_likely_ones_first() {
+    let mut cluster = start(100_000).await;
+    // A producer sends before its first heartbeat.
+    let orders = TestClient::new(cluster.addr(0));
+    orders.ok(requests::half_message("Orders", "early")).await;
+    let orders = join(orders, "orders").await;
+    let payments = cluster.proxy(0).client();
+    payments.ok(requests::half_message("Payments", "early-payment")).await;
+    let payments = join(payments, "payments").await;
+    let restarted = join(TestClient::new(cluster.addr(0)), "restarted").await;
+
+    // With as many open transactions as members, a common rotation would always ask the same member.
+    orders.ok(requests::half_message("Orders", "order")).await;
+    for (producer, checks) in [(&orders, [1, 4]), (&restarted, [2, 5]), (&payments, [3, 6])] {
+        assert_eq!([next_check(producer, "order").await, next_check(producer, "order").await], checks);
     }
+    payments.ok(requests::half_message("Payments", "payment")).await;
+    for (producer, check) in [(&payments, 1), (&restarted, 2), (&orders, 3)] {
+        assert_eq!(next_check(producer, "payment").await, check);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_silent_senders_do_not_use_up_the_checks() {
+    let cluster = start(4).await;
+    let (mut senders, mut others) = (Vec::new(), Vec::new());
+    for number in 0..4 {
+        let sender = join(TestClient::new(cluster.addr(0)), &format!("sender-{number}")).await;
+        sender.ok(requests::half_message("Orders", &format!("first-{number}"))).await;
+        senders.push(sender);
+    }
+    for number in 0..4 {
+        others.push(join(TestClient::new(cluster.addr(0)), &format!("other-{number}")).await);
+    }
+    // A transaction misses all other members with a probability of 1 in 15.
+    for number in 0..10 {
+        senders[0].ok(requests::half_message("Orders", &format!("order-{number}"))).await;
+    }
+    select_all(others.iter().map(|other| Box::pin(other.next_request_of(RequestCode::CHECK_TRANSACTION_STATE)))).await;
 }

@@ -74,7 +74,7 @@ fn an_orderly_go_consumer_takes_over_all_queues_from_a_member_that_unregisters()
 
 #[test]
 #[ignore = "slow"]
-fn go_applications_that_share_a_producer_group_get_their_own_checks() {
+fn go_applications_that_share_a_producer_group_get_their_own_checks_first() {
     let settings =
         [("transactionTimeOut", "500"), ("transactionCheckInterval", "500"), ("transactionCheckMax", "1000")];
     let servers = Servers::start(&ferromq().settings(&settings));

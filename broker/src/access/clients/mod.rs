@@ -26,6 +26,7 @@ pub use locks::QueueLocks;
 pub(crate) use locks::{LockId, LockRole, Locked, lock_time};
 pub use producers::Producers;
 pub(crate) use reported::ask_running_info;
+pub(crate) use transaction_topics::TransactionCheck;
 
 /// A connected client.
 #[derive(Clone)]

@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use remoting::server::ConnHandle;
 
 use super::transaction_topics::TransactionTopics;
-use super::{Client, Member};
+use super::{Client, Member, TransactionCheck};
 use crate::base::limits::{self, LimitExceeded, MEMBERS, Reservation};
 
 /// The connected producers. A member is a connection; a group is in the table exactly while it has members.
@@ -142,33 +142,20 @@ impl Producers {
 
     /// A connected member of a group that is suitable, another one each time.
     pub fn available(&self, group: &str, is_suitable: impl Fn(&Client) -> bool) -> Option<ConnHandle> {
-        self.next_in_turn(group, is_suitable, |_| ())
+        let table = self.table.read();
+        let candidates: Vec<_> = table.candidates(group, is_suitable).collect();
+        let index = self.turn.fetch_add(1, Ordering::Relaxed).checked_rem(candidates.len())?;
+        Some(candidates[index].clone())
     }
 
-    /// As [`Producers::available`], among the members that are the most likely to know the transactions of a topic.
+    /// Returns the suitable member of a group that gets a transaction check.
     pub(crate) fn for_transaction_check(
         &self,
         group: &str,
-        topic: &str,
+        check: &TransactionCheck<'_>,
         is_suitable: impl Fn(&Client) -> bool,
     ) -> Option<ConnHandle> {
-        self.next_in_turn(group, is_suitable, |client| self.transaction_topics.familiarity(&client.conn, topic))
-    }
-
-    /// Rotates over the suitable members with the lowest rank.
-    fn next_in_turn<Rank: Copy + Ord>(
-        &self,
-        group: &str,
-        is_suitable: impl Fn(&Client) -> bool,
-        rank: impl Fn(&Client) -> Rank,
-    ) -> Option<ConnHandle> {
-        let table = self.table.read();
-        let clients = table.groups.get(group)?.values().map(|member| &member.client);
-        let candidates = clients.filter(|client| client.conn.is_open() && is_suitable(client));
-        let mut ranked: Vec<_> = candidates.map(|client| (rank(client), &client.conn)).collect();
-        let best = ranked.iter().map(|(rank, _)| *rank).min()?;
-        ranked.retain(|(rank, _)| *rank == best);
-        Some(ranked[self.turn.fetch_add(1, Ordering::Relaxed) % ranked.len()].1.clone())
+        self.transaction_topics.choose(self.table.read().candidates(group, is_suitable), check).cloned()
     }
 
     /// The members of a group; `None` if no member is connected.
@@ -184,6 +171,12 @@ impl Producers {
 }
 
 impl Table {
+    /// Returns the open connections of a group's suitable members.
+    fn candidates(&self, group: &str, is_suitable: impl Fn(&Client) -> bool) -> impl Iterator<Item = &ConnHandle> {
+        let clients = self.groups.get(group).into_iter().flat_map(BTreeMap::values).map(|member| &member.client);
+        clients.filter(move |client| client.conn.is_open() && is_suitable(client)).map(|client| &client.conn)
+    }
+
     fn groups_joined(&self, conn: u64) -> usize {
         self.by_conn.get(&conn).map_or(0, |connection| connection.groups.len())
     }

@@ -10,7 +10,7 @@ use store::record::{MessageId, NewRecord, RecordView, Version, sys_flag};
 use store::{Appended, NewMessage};
 
 use super::Checker;
-use crate::access::clients::Client;
+use crate::access::clients::{Client, TransactionCheck};
 use crate::access::push::check_transaction;
 use crate::base::message::MessageType;
 use crate::base::message::properties::Known;
@@ -166,7 +166,13 @@ impl Checker {
             !notes.deaf.contains(&producer.conn.id())
                 && self.parts.users.may_publish(producer.user.as_deref(), producer.conn.peer().ip(), topic)
         };
-        let Some(producer) = self.parts.producers.for_transaction_check(group, topic, is_suitable) else {
+        let check = TransactionCheck {
+            topic,
+            transaction: original_offset(view),
+            earlier_checks: usize::try_from(half.times_checked()).unwrap_or(0),
+            max_checks: usize::try_from(self.parts.config.load().transaction_check_max).unwrap_or(0),
+        };
+        let Some(producer) = self.parts.producers.for_transaction_check(group, &check, is_suitable) else {
             notes.unasked += 1;
             if notes.unasked <= LOGGED {
                 tracing::warn!(
