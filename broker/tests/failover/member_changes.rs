@@ -24,7 +24,7 @@ async fn join(client: TestClient, client_id: &str) -> TestClient {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_has_reconnected_is_listed_once_and_leaves_with_both_connections() {
+async fn a_client_that_has_reconnected_is_listed_once() {
     let cluster = start(Cluster::builder()).await;
     let connect = || TestClient::new(cluster.addr(0));
     let other = join(connect(), "other").await;
@@ -32,37 +32,22 @@ async fn a_client_that_has_reconnected_is_listed_once_and_leaves_with_both_conne
     let reconnected = join(connect(), "A").await;
     assert_eq!(other.members("G").await.unwrap(), ["A", "other"]);
     assert_eq!(lock(&reconnected, "A", &[0]).await, [0]);
-    reconnected.ok(unregister("A")).await;
-    assert_eq!(other.members("G").await.unwrap(), ["other"]);
-    assert_eq!(lock(&other, "other", &[0]).await, [0]);
 }
 
+/// The process that stays sends nothing meanwhile, as when it has sent its rebalance's request to another master.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_its_own_user_can_unregister_a_client_over_a_new_connection() {
-    let permissions = &[("Topic:T", "Sub"), ("Group:G", "Sub")];
-    let cluster =
-        start(Cluster::builder().user(("app", "secret"), permissions).user(("other", "secret"), permissions)).await;
-    let connect = |user| cluster.client(0).as_user(user, "secret");
-    let lost = join(connect("app"), "A").await;
-    assert_eq!(lock(&lost, "A", &[0]).await, [0]);
-    let other = connect("other");
-    other.ok(unregister("A")).await;
-    assert_eq!(other.members("G").await.unwrap(), ["A"]);
-    assert_eq!(lock(&other, "B", &[0]).await, [0; 0]);
-    connect("app").ok(unregister("A")).await;
-    assert!(other.members("G").await.is_err());
-    assert_eq!(lock(&other, "B", &[0]).await, [0]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_process_keeps_its_locks_when_an_older_one_with_the_same_id_leaves() {
+async fn a_process_keeps_its_membership_and_its_locks_when_another_one_with_its_id_leaves() {
     let cluster = start(Cluster::builder()).await;
-    let older = join(TestClient::new(cluster.addr(0)), "A").await;
-    let newer = join(TestClient::new(cluster.addr(0)), "A").await;
-    assert_eq!(lock(&newer, "A", &[0]).await, [0]);
-    older.ok(unregister("A")).await;
-    assert_eq!(newer.members("G").await.unwrap(), ["A"]);
-    assert_eq!(lock(&older, "B", &[0]).await, [0; 0]);
+    let connect = || TestClient::new(cluster.addr(0));
+    let older = join(connect(), "A").await;
+    let staying = join(connect(), "A").await;
+    assert_eq!(lock(&staying, "A", &[0]).await, [0]);
+    let newer = join(connect(), "A").await;
+    for leaving in [older, newer, connect()] {
+        leaving.ok(unregister("A")).await;
+        assert_eq!(leaving.members("G").await.unwrap(), ["A"]);
+        assert_eq!(lock(&leaving, "B", &[0]).await, [0; 0]);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

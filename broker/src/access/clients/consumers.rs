@@ -76,8 +76,6 @@ struct Group {
 
 #[derive(Clone, Copy)]
 struct MemberDetails {
-    /// The time of the member's first heartbeat, in ms since the epoch.
-    joined_at: i64,
     start: RequestedStart,
     /// The host of the replica that forwards the member's heartbeats.
     replica: Option<IpAddr>,
@@ -187,7 +185,7 @@ impl Consumers {
             group.from_where = data.consume_from_where;
             group.wants_notices = notify;
             let start = RequestedStart::of(data);
-            group.details.entry(id).or_insert(MemberDetails { joined_at: now, start, replica: None }).start = start;
+            group.details.entry(id).or_insert(MemberDetails { start, replica: None }).start = start;
             let joined = group.insert(Member { client: client.clone(), seen: now }).is_none();
             if joined {
                 tracing::info!(group = name, client = &*client.id, peer = %client.conn.client(), "a consumer joined");
@@ -208,24 +206,10 @@ impl Consumers {
         filters.map(|()| true)
     }
 
-    /// Removes a client from a group on its request.
+    /// Removes a client from a group on its request. Other connections with its id stay, because a silent one may belong to
+    /// another process.
     pub fn unregister(&self, group: &str, conn: &ConnHandle, notify: bool) {
-        self.leave_on_request(group, [conn.id()], notify);
-    }
-
-    /// As [`Consumers::unregister`], together with the connections that the client has lost before. The request may be the
-    /// first one after a reconnection.
-    pub(crate) fn unregister_client(&self, group: &str, sender: &Client, notify: bool) {
-        let lost = self.table.read().groups.get(group).map(|group| group.lost_connections(sender));
-        self.leave_on_request(group, lost.into_iter().flatten().chain([sender.conn.id()]), notify);
-    }
-
-    fn leave_on_request(&self, group: &str, connections: impl IntoIterator<Item = u64>, notify: bool) {
-        let members = {
-            let mut table = self.table.write();
-            let left = connections.into_iter().map(|conn| table.leave(group, conn, Departure::Unregistered));
-            left.fold(None, |earlier, remaining| remaining.or(earlier))
-        };
+        let members = self.table.write().leave(group, conn.id(), Departure::Unregistered);
         self.forget_filters(group);
         if let Some(members) = members.filter(|_| notify) {
             self.tell(group, members);
@@ -548,19 +532,6 @@ impl Group {
         if let Some(former) = own.map(|(conn, _)| *conn).rfind(|conn| self.subscriptions.contains(*conn)) {
             self.subscriptions.inherit(client.conn.id(), former);
         }
-    }
-
-    /// Returns the older connections of a client that have sent no heartbeat since it joined over its present one. If one
-    /// has, it belongs to another process with the same id.
-    fn lost_connections(&self, client: &Client) -> Vec<u64> {
-        let joined_at = self.details.get(&client.conn.id()).map_or(i64::MAX, |details| details.joined_at);
-        let is_lost = |other: &Member| {
-            other.client.id == client.id
-                && other.client.user == client.user
-                && other.client.conn.protocol() == Protocol::Remoting
-                && other.seen <= joined_at
-        };
-        self.members.range(..client.conn.id()).filter(|(_, other)| is_lost(other)).map(|(id, _)| *id).collect()
     }
 
     fn remove(&mut self, conn: u64) -> Option<Member> {

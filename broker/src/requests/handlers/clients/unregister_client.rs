@@ -6,8 +6,7 @@ use remoting::header::UnregisterClient;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode};
 
-use crate::access::clients::{Client, Clients};
-use crate::access::users::Users;
+use crate::access::clients::Clients;
 use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::tables::groups::Groups;
 use crate::requests::handlers::access::{Access, Action, Names};
@@ -23,7 +22,6 @@ pub(super) const ROUTE: Route = Route {
         Arc::new(Unregister {
             clients: parts.clients.clone(),
             groups: parts.groups.clone(),
-            users: parts.users.clone(),
             shared_groups: parts.shared_groups().clone(),
         })
     },
@@ -33,7 +31,6 @@ pub(super) const ROUTE: Route = Route {
 struct Unregister {
     clients: Clients,
     groups: Arc<Groups>,
-    users: Arc<Users>,
     shared_groups: Arc<SharedGroups>,
 }
 
@@ -47,15 +44,8 @@ impl Handler for Unregister {
         if let Some(group) = request.consumer_group {
             let settings = self.groups.get(&group);
             let notify = settings.is_none_or(|settings| settings.notify_consumer_ids_changed_enable);
-            let sender = Client {
-                conn: cx.conn().clone(),
-                id: request.client_id.unwrap_or_default().into(),
-                language: cx.request().language,
-                version: cx.request().version,
-                user: self.users.principal(cx.conn(), cx.request()).user().map(Into::into),
-            };
-            self.clients.consumers.unregister_client(&group, &sender, notify);
-            self.clients.unlock_after_departure(&group, &sender.id);
+            self.clients.consumers.unregister(&group, cx.conn(), notify);
+            self.clients.unlock_after_departure(&group, &request.client_id.unwrap_or_default());
             self.shared_groups.unregister(&group, cx.conn());
         }
         Reply::ok().into()
