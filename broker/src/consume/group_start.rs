@@ -15,6 +15,8 @@
 //!
 //! With `consume.start=REQUESTED`, the first query of a member that asks for the end also commits the start of all queues
 //! of this broker. Otherwise a rebalance before the first commit would skip messages.
+//!
+//! In a group with shared queues, the broker also names the offset that a client [would choose](GroupStarts::predict_choice).
 
 use std::sync::Arc;
 
@@ -121,6 +123,19 @@ impl GroupStarts {
         let offset = downloads::retry(&self.store, || self.first_since(&queue, joined)).await?;
         let is_safe = *requested == RequestedStart::End || offset <= queue.min_offset();
         Ok(if is_safe { Start::At(offset) } else { Start::ClientChooses })
+    }
+
+    /// Returns the offset that the client would choose, unless that depends on a time or on an unknown setting. Java's client
+    /// keeps an offset in memory only if the broker has named it.
+    pub(crate) fn predict_choice(&self, query: &StartQuery) -> Start {
+        let queue = self.store.queue(&query.topic.topic_name, query.queue_id);
+        let (first, end) = queue.map_or((0, 0), |queue| (queue.min_offset().max(0), queue.max_offset()));
+        match query.requested {
+            RequestedStart::FirstMessage => Start::At(first),
+            RequestedStart::End => Start::At(end),
+            RequestedStart::Time | RequestedStart::Unknown if first >= end => Start::At(end),
+            RequestedStart::Time | RequestedStart::Unknown => Start::ClientChooses,
+        }
     }
 
     /// Whether all messages of a queue were stored after the group had begun to consume the topic on this broker.

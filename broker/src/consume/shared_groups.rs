@@ -5,6 +5,8 @@
 //!
 //! No heartbeat says whether a listener is orderly, and after a restart requests arrive before any heartbeat. So the broker
 //! asks each connection once (GET_CONSUMER_RUNNING_INFO), and applies none of its pulls and commits until it knows.
+//! That request can [block Java's client](ClientThreading) while it has queues without an offset. So the broker asks at the
+//! first heartbeat, and [names the start](super::group_start) of each new queue.
 //!
 //! A member is a connection. A client on a new connection may have dropped its cache meanwhile, so its commits do not
 //! acknowledge what it got on an earlier one.
@@ -14,16 +16,15 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use remoting::attributes::{CONSUME_MODE, SHARED, has_shared_queues};
-use remoting::body::heartbeat::{ConsumeType, MessageModel};
+use remoting::body::heartbeat::{ConsumeType, ConsumerData, MessageModel};
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::server::{ConnHandle, Protocol};
-use remoting::{Language, ResponseCode};
+use remoting::{Command, Language, ResponseCode};
 use serde::Deserialize;
-use tokio::sync::OnceCell;
 
-use crate::access::clients::{Consumers, ask_running_info};
+use crate::access::clients::{ClientThreading, Consumers, RunningInfoRequest};
 use crate::base::limits::{self, MEMBERS, Priority, Reservation, decode_body};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::Popper;
@@ -52,7 +53,9 @@ type Members = HashMap<u64, Arc<Member>>;
 pub(crate) struct Member {
     pub(crate) queues: MemberQueues,
     conn: ConnHandle,
-    report: OnceCell<Report>,
+    report: OnceLock<Report>,
+    /// The latest request for the report.
+    request: Mutex<Option<RunningInfoRequest>>,
     created_at: Instant,
     left_at: OnceLock<Instant>,
     _memory: Reservation,
@@ -146,8 +149,37 @@ impl SharedGroups {
         language: Language,
     ) -> Result<Service, Refusal> {
         let member = self.find_or_create(group, conn)?;
-        member.report.get_or_try_init(|| self.ask(group, conn, language)).await?;
-        member.service().ok_or_else(Refusal::busy)
+        if member.report.get().is_none() {
+            self.ask(&member, group, language)?.wait().await;
+        }
+        member.service().ok_or_else(|| unidentified(group, "this client has not said what kind of consumer it is"))
+    }
+
+    /// Begins to identify a member of Java's client at its heartbeat, which usually precedes its first queue.
+    pub(crate) fn identify_early(&self, heartbeat: &ConsumerData, conn: &ConnHandle, threading: ClientThreading) {
+        let group = &heartbeat.group_name;
+        if threading == ClientThreading::NotJava
+            || !self.popper.is_master()
+            || self.service(group, conn, Language::JAVA).is_some()
+        {
+            return;
+        }
+        // After a failure, the member's next request tries again, and gets the error.
+        let Ok(member) = self.find_or_create(group, conn) else { return };
+        if heartbeat.consume_type == Some(ConsumeType::Actively)
+            || heartbeat.message_model == Some(MessageModel::Broadcasting)
+        {
+            member.report.get_or_init(|| Report::Other);
+        } else {
+            _ = self.ask(&member, group, Language::JAVA);
+        }
+    }
+
+    /// Whether request 307 could block a client of the group that has a queue without an offset.
+    pub(crate) fn could_block(&self, group: &str, threading: ClientThreading) -> bool {
+        threading == ClientThreading::CallbackThread
+            && self.popper.is_master()
+            && self.groups.get(group).is_some_and(|group| has_shared_queues(&group))
     }
 
     /// Notes that a member has unregistered.
@@ -215,7 +247,8 @@ impl SharedGroups {
             Arc::new(Member {
                 queues: MemberQueues::default(),
                 conn: conn.clone(),
-                report: OnceCell::new(),
+                report: OnceLock::new(),
+                request: Mutex::default(),
                 created_at: Instant::now(),
                 left_at: OnceLock::new(),
                 _memory: memory,
@@ -234,29 +267,45 @@ impl SharedGroups {
         }
     }
 
-    async fn ask(&self, group: &str, conn: &ConnHandle, language: Language) -> Result<Report, Refusal> {
-        let unknown = |reason: &str| {
-            Refusal::new(ResponseCode::SYSTEM_BUSY, format!("the group {group} has shared queues, and {reason}"))
-        };
-        let client_id = self.consumers.client_id_on(group, conn);
+    /// Returns the open request for a member's report. It sends one if there is none.
+    fn ask(&self, member: &Arc<Member>, group: &str, language: Language) -> Result<RunningInfoRequest, Refusal> {
+        let client_id = self.consumers.client_id_on(group, &member.conn);
         // Go's client responds only if the request has its id.
         if client_id.is_none() && language == Language::GO {
-            return Err(unknown("this connection has sent no heartbeat yet"));
+            return Err(unidentified(group, "this connection has sent no heartbeat yet"));
         }
-        let response = ask_running_info(conn, group, client_id.as_deref()).await;
-        let response = response.ok_or_else(|| unknown("this client has not said what kind of consumer it is"))?;
+        let mut latest = member.request.lock();
+        if let Some(request) = latest.as_ref().filter(|request| request.is_open() || member.report.get().is_some()) {
+            return Ok(request.clone());
+        }
+        let on_response = {
+            let (member, consumers, group) = (member.clone(), self.consumers.clone(), group.to_owned());
+            move |response: Command| _ = member.report.set(Report::read(&response, &consumers, &group))
+        };
+        let runtime = &self.popper.runtime;
+        let request = RunningInfoRequest::send(runtime, &member.conn, group, client_id.as_deref(), on_response)?;
+        Ok(latest.insert(request).clone())
+    }
+}
+
+impl Report {
+    fn read(response: &Command, consumers: &Consumers, group: &str) -> Report {
         if response.code != ResponseCode::SUCCESS.0 {
-            return Ok(Report::NoConsumer);
+            return Report::NoConsumer;
         }
-        let Ok((RunningInfo { properties }, _memory)) = decode_body(&response.body) else { return Ok(Report::Other) };
+        let Ok((RunningInfo { properties }, _memory)) = decode_body(&response.body) else { return Report::Other };
         let is_clustering = match properties.message_model {
             Some(model) => model == MessageModel::Clustering.name(),
-            None => self.consumers.find(group, "").is_some_and(|it| it.message_model == Some(MessageModel::Clustering)),
+            None => consumers.find(group, "").is_some_and(|it| it.message_model == Some(MessageModel::Clustering)),
         };
         let is_concurrent =
             properties.consume_type == ConsumeType::Passively.name() && properties.is_orderly == "false";
-        Ok(if is_clustering && is_concurrent { Report::Concurrent } else { Report::Other })
+        if is_clustering && is_concurrent { Report::Concurrent } else { Report::Other }
     }
+}
+
+fn unidentified(group: &str, reason: &str) -> Refusal {
+    Refusal::new(ResponseCode::SYSTEM_BUSY, format!("the group {group} has shared queues, and {reason}"))
 }
 
 fn consume_timeout(group: &SubscriptionGroupConfig) -> Duration {

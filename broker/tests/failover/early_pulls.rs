@@ -1,13 +1,18 @@
 //! Pulls of push consumers around a start or a restart, when they arrive before the heartbeat with their subscription.
 
+use std::time::Duration;
+
 use remoting::header::PullMessage;
-use remoting::{Command, RequestCode, ResponseCode};
+use remoting::{Command, Language, RequestCode, ResponseCode};
 use serde_json::json;
 use test_cluster::requests::{self, set, without};
 use test_cluster::responses::{number, records};
 use test_cluster::{Cluster, TestClient};
 
 use crate::subscriptions::heartbeat;
+
+/// Java's ordinal of the last version whose client cannot block on request 307.
+const V5_1_4: i32 = 441;
 
 /// Starts a broker and a proxy. The topic `T` has the messages `a`, `b` and `c`, each with its body as its tag.
 async fn start() -> Cluster {
@@ -23,6 +28,10 @@ async fn start() -> Cluster {
 fn pull(kind: &str, version: i64) -> Command {
     let pull = without(set(requests::pull("G", "T", 0, 0, ""), "sysFlag", 0), "subscription");
     set(set(pull, "expressionType", kind), "subVersion", version)
+}
+
+fn old_sql92_pull(version: i64) -> Command {
+    Command { version: V5_1_4, ..pull("SQL92", version) }
 }
 
 async fn bodies(client: &TestClient, pull: Command) -> String {
@@ -59,6 +68,13 @@ async fn a_tag_pull_gets_all_messages_until_its_heartbeat_arrives() {
 async fn a_pull_without_a_version_is_rejected_because_the_go_client_sends_it_for_sql92() {
     let cluster = start().await;
     assert_eq!(cluster.client(0).call(pull("TAG", 0)).await.code, ResponseCode::SUBSCRIPTION_NOT_EXIST.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_may_not_filter_by_tags_gets_no_unfiltered_messages() {
+    let cluster = start().await;
+    let pull = Command { language: Language::CPP, ..pull("TAG", 100) };
+    assert_eq!(cluster.client(0).call(pull).await.code, ResponseCode::SUBSCRIPTION_NOT_EXIST.0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,7 +119,7 @@ async fn an_sql92_pull_gets_the_expression_that_its_client_reports() {
     for client in [cluster.client(0), cluster.proxy(0).client()] {
         for (version, tag) in [(100, "a"), (101, "c")] {
             // The pulls of all queues share one request.
-            let pulls = [client.write(pull("SQL92", version)).await, client.write(pull("SQL92", version)).await];
+            let pulls = [client.write(old_sql92_pull(version)).await, client.write(old_sql92_pull(version)).await];
             report(&client, version, &format!("TAGS = '{tag}'")).await;
             for opaque in pulls {
                 let response = client.response(opaque).await;
@@ -113,7 +129,7 @@ async fn an_sql92_pull_gets_the_expression_that_its_client_reports() {
                     assert_eq!(number(&response, "nextBeginOffset"), 0);
                 }
             }
-            assert_eq!(bodies(&client, pull("SQL92", version)).await, tag);
+            assert_eq!(bodies(&client, old_sql92_pull(version)).await, tag);
             client.ok(heartbeat("c", 100, &["T"], "TAGS = 'a'")).await;
         }
         client
@@ -127,10 +143,31 @@ async fn an_sql92_pull_is_rejected_if_the_report_is_useless() {
     let cluster = start().await;
     let client = cluster.client(0);
     client.ok(heartbeat("c", 100, &["T"], "TAGS = 'a'")).await;
-    let waiting = client.write(pull("SQL92", 101)).await;
+    let waiting = client.write(old_sql92_pull(101)).await;
     let request = client.next_request_of(RequestCode::GET_CONSUMER_RUNNING_INFO).await;
     client.respond(&request, Command { code: 0, ..request.clone() }.body("{")).await;
     assert_eq!(client.response(waiting).await.code, ResponseCode::SUBSCRIPTION_NOT_LATEST.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_client_is_asked_once_for_its_expression() {
+    let cluster = start().await;
+    let client = cluster.client(0);
+    assert_eq!(client.call(old_sql92_pull(100)).await.code, ResponseCode::SUBSCRIPTION_NOT_EXIST.0);
+    let waiting = client.write(old_sql92_pull(100)).await;
+    report(&client, 100, "TAGS = 'b'").await;
+    client.response(waiting).await;
+    assert_eq!(bodies(&client, old_sql92_pull(100)).await, "b");
+    assert!(client.next(Duration::ZERO).await.is_none());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_could_block_is_not_asked_for_its_expression() {
+    let mut cluster = start().await;
+    for client in [cluster.client(0), cluster.proxy(0).client()] {
+        assert_eq!(client.call(pull("SQL92", 100)).await.code, ResponseCode::SUBSCRIPTION_NOT_EXIST.0);
+        assert!(client.next(Duration::ZERO).await.is_none());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

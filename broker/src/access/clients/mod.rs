@@ -9,6 +9,7 @@ mod locks;
 mod producers;
 mod reported;
 mod revocation;
+mod running_info;
 mod subscriptions;
 mod transaction_topics;
 
@@ -25,7 +26,7 @@ pub use housekeeping::{Clients, ScanClock};
 pub use locks::QueueLocks;
 pub(crate) use locks::{LockId, LockRole, Locked, lock_time};
 pub use producers::Producers;
-pub(crate) use reported::ask_running_info;
+pub(crate) use running_info::{ClientThreading, RunningInfoRequest};
 pub(crate) use transaction_topics::TransactionCheck;
 
 /// A connected client.

@@ -4,21 +4,20 @@
 //! Its response to GET_CONSUMER_RUNNING_INFO (307) lists its subscriptions with their versions.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use remoting::Command;
 use remoting::body::heartbeat::SubscriptionData;
-use remoting::header::GetConsumerRunningInfo;
 use remoting::server::ConnHandle;
-use remoting::{Command, RequestCode};
 use serde::Deserialize;
-use tokio::sync::OnceCell;
+use tokio::runtime::Handle;
 
+use super::RunningInfoRequest;
 use super::subscriptions::subscription_size;
 use crate::base::limits::{self, MEMBERS, Priority, Reservation, decode_body};
 
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A client that has not reported its subscription is not asked again for this time.
 const FAILURE_BACKOFF: Duration = Duration::from_secs(5);
 /// A report is kept for two intervals of the client's heartbeats.
@@ -36,8 +35,9 @@ pub(crate) struct ReportedSubscriptions(Mutex<HashMap<Key, Arc<Report>>>);
 /// One request to a client. The pulls of all its queues wait for the same one.
 struct Report {
     asked_at: Instant,
-    /// The value is `None` if the client has not named the subscription.
-    response: OnceCell<Option<(Arc<SubscriptionData>, Reservation)>>,
+    request: RunningInfoRequest,
+    /// The value is set when the client has named the subscription.
+    response: Arc<OnceLock<(Arc<SubscriptionData>, Reservation)>>,
     _memory: Reservation,
 }
 
@@ -50,16 +50,15 @@ struct RunningInfo {
 
 impl Report {
     fn subscription(&self, min_version: i64) -> Option<Arc<SubscriptionData>> {
-        let (subscription, _) = self.response.get()?.as_ref()?;
+        let (subscription, _) = self.response.get()?;
         (subscription.sub_version >= min_version).then(|| subscription.clone())
     }
 
     /// Whether a pull with this version needs a new request.
     fn is_outdated(&self, version: i64) -> bool {
         match self.response.get() {
-            None => false,
-            Some(None) => self.asked_at.elapsed() > FAILURE_BACKOFF,
-            Some(Some((subscription, _))) => subscription.sub_version < version,
+            None => !self.request.is_open() && self.asked_at.elapsed() > FAILURE_BACKOFF,
+            Some((subscription, _)) => subscription.sub_version < version,
         }
     }
 }
@@ -80,8 +79,9 @@ impl ReportedSubscriptions {
     ) -> Option<Arc<SubscriptionData>> {
         // The first report may have been under way when the client raised its version.
         for _ in 0..2 {
-            let report = self.current_report((conn.id(), group.to_owned(), topic.to_owned()), version)?;
-            report.response.get_or_init(|| ask(conn, group, topic)).await.as_ref()?;
+            let report = self.current_report(conn, group, topic, version)?;
+            report.request.clone().wait().await;
+            report.response.get()?;
             if let Some(subscription) = report.subscription(version) {
                 return Some(subscription);
             }
@@ -92,33 +92,35 @@ impl ReportedSubscriptions {
     /// Removes the reports that heartbeats have replaced by now.
     pub(super) fn sweep(&self) {
         let mut reports = self.0.lock();
-        reports.retain(|_, report| report.asked_at.elapsed() < REPORT_LIFETIME);
+        reports.retain(|_, report| report.request.is_open() || report.asked_at.elapsed() < REPORT_LIFETIME);
         limits::shrink_if_sparse(&mut reports);
     }
 
     /// Returns `None` if the memory limit has no room for a new report.
-    fn current_report(&self, key: Key, version: i64) -> Option<Arc<Report>> {
+    fn current_report(&self, conn: &ConnHandle, group: &str, topic: &str, version: i64) -> Option<Arc<Report>> {
+        let key = (conn.id(), group.to_owned(), topic.to_owned());
         let mut reports = self.0.lock();
         if let Some(report) = reports.get(&key).filter(|report| !report.is_outdated(version)) {
             return Some(report.clone());
         }
         let memory = MEMBERS.try_reserve(REPORT_BYTES + key.1.len() + key.2.len(), Priority::Bulk).ok()?;
-        let report = Arc::new(Report { asked_at: Instant::now(), response: OnceCell::new(), _memory: memory });
+        let response = Arc::new(OnceLock::new());
+        let on_response = {
+            let (response, topic) = (response.clone(), topic.to_owned());
+            move |command: Command| {
+                if let Some(subscription) = find_subscription(&command, &topic) {
+                    response.get_or_init(|| subscription);
+                }
+            }
+        };
+        let request = RunningInfoRequest::send(&Handle::current(), conn, group, None, on_response).ok()?;
+        let report = Arc::new(Report { asked_at: Instant::now(), request, response, _memory: memory });
         reports.insert(key, report.clone());
         Some(report)
     }
 }
 
-/// Asks a client for the state of its consumer. It returns `None` if the client does not respond in time.
-pub(crate) async fn ask_running_info(conn: &ConnHandle, group: &str, client_id: Option<&str>) -> Option<Command> {
-    // Only a heartbeat has the client id. Java's client needs the field, but ignores its value.
-    let client_id = client_id.unwrap_or("unknown").into();
-    let header = GetConsumerRunningInfo { consumer_group: group.into(), client_id, ..Default::default() };
-    conn.call(Command::request(RequestCode::GET_CONSUMER_RUNNING_INFO).header(&header), REPORT_TIMEOUT).await.ok()
-}
-
-async fn ask(conn: &ConnHandle, group: &str, topic: &str) -> Option<(Arc<SubscriptionData>, Reservation)> {
-    let response = ask_running_info(conn, group, None).await?;
+fn find_subscription(response: &Command, topic: &str) -> Option<(Arc<SubscriptionData>, Reservation)> {
     let (info, _memory) = decode_body::<RunningInfo>(&response.body).ok()?;
     let subscription = info.subscription_set.into_iter().find(|subscription| subscription.topic == topic)?;
     let memory = MEMBERS.try_reserve(subscription_size(&subscription), Priority::Bulk).ok()?;

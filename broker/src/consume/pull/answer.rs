@@ -65,7 +65,7 @@ impl Puller {
         if self.parts.identity.role.is_slave() && !config.slave_read_enable && !config.enable_controller_mode {
             return Refusal::busy().into();
         }
-        let checked = match self.check_with_hints(&config, &request, ClientHints::of(header)) {
+        let checked = match self.check_with_hints(&config, &request, ClientHints::of(header, cx.request().language)) {
             Ok(checked) => checked,
             Err(rejection) => return self.reject_or_ask(cx, &config, header, &request, rejection),
         };

@@ -5,18 +5,20 @@
 //!
 //! | the pull | its filter |
 //! | --- | --- |
-//! | names the type `TAG` and a version | none, because the client filters by its tags again |
-//! | names another type and a version | the one that the client reports when the broker asks |
-//! | names no version | The pull is rejected. Go's client sends the type `TAG` for SQL92 too. |
+//! | is not from Java's client, or names no version | The pull is rejected. Go's client sends the type `TAG` for SQL92 too. |
+//! | names the type `TAG` | none, because Java's client filters by its tags again |
+//! | names another type, and its client is older than 5.2.0 | the one that the client reports when the broker asks |
+//! | names another type | The pull is rejected, because the request could [block the client](ClientThreading). |
 
 use std::sync::Arc;
 
 use config::BrokerConfig;
 use remoting::header::PullMessage;
 use remoting::server::{Cx, Outcome};
-use remoting::{Reply, ResponseCode};
+use remoting::{Language, Reply, ResponseCode};
 
 use super::{Page, Puller, Rejection, Request, Subscription};
+use crate::access::clients::ClientThreading;
 use crate::access::filter::{Filter, TagFilter};
 
 /// What the header of a pull says about its client. The default says nothing.
@@ -30,9 +32,11 @@ pub(super) struct ClientHints {
 
 impl ClientHints {
     #[inline]
-    pub(super) fn of(header: &PullMessage<'_>) -> ClientHints {
+    pub(super) fn of(header: &PullMessage<'_>, language: Language) -> ClientHints {
         ClientHints {
-            filters_by_tags: header.sub_version > Some(0) && header.expression_type.as_deref() == Some("TAG"),
+            filters_by_tags: language == Language::JAVA
+                && header.sub_version > Some(0)
+                && header.expression_type.as_deref() == Some("TAG"),
             is_clustering: header.sys_flag & PullMessage::COMMIT_OFFSET_FLAG != 0,
         }
     }
@@ -56,7 +60,7 @@ impl Puller {
         Some(self.filter_of_subscription(config, request, &reported, version))
     }
 
-    /// Responds to a rejected pull. If it lacks only its expression, the client is asked for that, and then pulls again.
+    /// Responds to a rejected pull. If it lacks only its expression, an older client is asked for that, and then pulls again.
     #[cold]
     pub(super) fn reject_or_ask(
         &self,
@@ -70,6 +74,7 @@ impl Puller {
         let Subscription::OfGroup { version: version @ 1.. } = request.subscription else { return rejected.into() };
         let consumers = &self.parts.consumers;
         let lacks_expression = header.expression_type.as_deref().is_some_and(|kind| kind != "TAG")
+            && ClientThreading::of(cx.request()) == ClientThreading::IoThread
             && matches!(rejection.code, ResponseCode::SUBSCRIPTION_NOT_EXIST | ResponseCode::SUBSCRIPTION_NOT_LATEST)
             && consumers.reported.get(cx.conn().id(), request.group, request.topic, version).is_none();
         let unfiltered = Request { subscription: Subscription::Parsed(&Filter::Tags(TagFilter::all())), ..*request };

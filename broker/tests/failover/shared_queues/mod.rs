@@ -1,6 +1,7 @@
 //! Groups with `consume.mode=SHARED`.
 
 mod crossings;
+mod identification;
 mod member;
 mod operating;
 mod random;

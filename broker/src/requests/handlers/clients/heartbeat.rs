@@ -15,11 +15,12 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 use store::lmq::is_lmq;
 
 use crate::access::authorization::{Authorizer, Principal};
-use crate::access::clients::{Client, Clients, Subscriptions};
+use crate::access::clients::{Client, ClientThreading, Clients, Subscriptions};
 use crate::access::users::Users;
 use crate::base::limits::{CLIENT_ID, GROUPS_OF_CLIENT, LimitExceeded, decode_body};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::Popper;
+use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::stats::{Counter, Stats, now_millis};
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::topics::TopicTable;
@@ -45,6 +46,7 @@ pub(super) const ROUTE: Route = Route {
             topics: parts.topics.clone(),
             stats: parts.stats.clone(),
             popper: parts.popper.clone(),
+            shared_groups: parts.shared_groups().clone(),
             fingerprints: Mutex::default(),
         })
     },
@@ -71,6 +73,7 @@ struct Heartbeat {
     topics: Arc<TopicTable>,
     stats: Arc<Stats>,
     popper: Arc<Popper>,
+    shared_groups: Arc<SharedGroups>,
     /// The last fingerprint of each group's subscriptions.
     fingerprints: Mutex<HashMap<String, i32>>,
 }
@@ -168,6 +171,8 @@ impl Handler for Heartbeat {
             }
             if is_passed_on(cx.request()) {
                 self.clients.consumers.mark_forwarded(&data.group_name, cx.conn());
+            } else {
+                self.shared_groups.identify_early(data, cx.conn(), ClientThreading::of(cx.request()));
             }
             // A revocation since the gate's check has not seen this member.
             let topics = data.subscription_data_set.iter().map(|data| &*data.topic);

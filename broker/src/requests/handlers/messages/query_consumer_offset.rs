@@ -6,7 +6,7 @@ use remoting::header::{self, Empty};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
-use crate::access::clients::Consumers;
+use crate::access::clients::{ClientThreading, Consumers};
 use crate::base::message::refusal::Refusal;
 use crate::cluster::static_topics::LogicalOffsets;
 use crate::consume::group_start::{GroupStarts, Start, StartQuery};
@@ -92,11 +92,18 @@ impl Handler for QueryConsumerOffset {
             return response(Start::ClientChooses).into();
         };
         let requested = self.consumers.requested_start(&request.consumer_group, cx.conn());
+        let needs_offset = self.shared_groups.could_block(&request.consumer_group, ClientThreading::of(cx.request()));
         let query = StartQuery::new(request.consumer_group.into_owned(), topic, queue_id, requested);
+        let respond = move |starts: &GroupStarts, query: &StartQuery, start| match start {
+            Start::ClientChooses if needs_offset => response(starts.predict_choice(query)),
+            _ => response(start),
+        };
         if let Ok(Some(start)) = self.starts.find_locally(&query) {
-            return response(start).into();
+            return respond(&self.starts, &query, start).into();
         }
         let starts = self.starts.clone();
-        Outcome::Later(Box::pin(async move { starts.find(&query).await.map_or_else(Reply::from, response) }))
+        Outcome::Later(Box::pin(async move {
+            starts.find(&query).await.map_or_else(Reply::from, |start| respond(&starts, &query, start))
+        }))
     }
 }

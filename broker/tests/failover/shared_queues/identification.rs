@@ -1,0 +1,115 @@
+//! Request 307 must not block a client that has only one callback thread.
+
+use remoting::{Command, Language, RequestCode, ResponseCode};
+use serde_json::{Value, json};
+use test_cluster::requests::{self, without};
+use test_cluster::responses::number;
+use test_cluster::{Cluster, TestClient};
+use test_support::eventually;
+
+use super::member::{GROUP, RETRY_TOPIC, TOPIC, concurrent};
+use super::{ORDINARY, alter, send, start};
+
+/// Returns a member whose heartbeat has these fields.
+async fn join(cluster: &Cluster, id: &str, fields: &[(&str, &str)]) -> TestClient {
+    let mut body: Value = serde_json::from_slice(&requests::heartbeat(id, GROUP, &[TOPIC]).body).unwrap();
+    for (name, value) in fields {
+        body["consumerDataSet"][0][name] = (*value).into();
+    }
+    let client = TestClient::new(cluster.addr(0));
+    client.ok(requests::with_json(RequestCode::HEART_BEAT, &body)).await;
+    client
+}
+
+async fn question(client: &TestClient) -> Command {
+    client.next_request_of(RequestCode::GET_CONSUMER_RUNNING_INFO).await
+}
+
+async fn report(client: &TestClient, question: &Command) {
+    let body = json!({"properties": concurrent()}).to_string();
+    client.respond(question, Command { code: 0, ..question.clone() }.body(body)).await;
+}
+
+/// Checks the requests that have arrived by now.
+async fn assert_not_asked(client: &TestClient) {
+    client.max_offset(TOPIC, 0).await;
+    while let Some(request) = client.next(std::time::Duration::ZERO).await {
+        assert_ne!(RequestCode(request.code), RequestCode::GET_CONSUMER_RUNNING_INFO);
+    }
+}
+
+fn pull() -> Command {
+    requests::pull(GROUP, TOPIC, 0, 0, "*")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_asked_once_at_its_first_heartbeat_and_may_respond_late() {
+    let cluster = start(Cluster::builder()).await;
+    let _other = join(&cluster, "other", &[]).await;
+    let member = join(&cluster, "slow", &[]).await;
+    let question = question(&member).await;
+    let pulls = [member.write(pull()).await, member.write(pull()).await];
+    for opaque in pulls {
+        assert_eq!(member.response(opaque).await.code, ResponseCode::SYSTEM_BUSY.0);
+    }
+    member.heartbeat("slow", GROUP, &[TOPIC]).await;
+    assert_eq!(member.members(GROUP).await.unwrap(), ["other", "slow"]);
+    report(&member, &question).await;
+    assert_eq!(member.members(GROUP).await.unwrap(), ["slow"]);
+    assert_not_asked(&member).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_error_does_not_make_a_member_an_ordinary_one() {
+    let cluster = start(Cluster::builder()).await;
+    send(&cluster.client(0), 0..1).await;
+    let member = join(&cluster, "slow", &[]).await;
+    let first = question(&member).await;
+    assert_eq!(member.call(pull()).await.code, ResponseCode::SYSTEM_BUSY.0);
+    // A proxy responds in this way when its own timeout has passed.
+    member.respond(&first, Command { code: ResponseCode::SYSTEM_ERROR.0, ..first.clone() }).await;
+    for _ in 0..2 {
+        assert_eq!(member.call(pull()).await.code, ResponseCode::SYSTEM_BUSY.0);
+    }
+    report(&member, &question(&member).await).await;
+    eventually(async || member.call(pull()).await.code == ResponseCode::SUCCESS.0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_whose_heartbeat_excludes_sharing_is_not_asked() {
+    let cluster = start(Cluster::builder()).await;
+    send(&cluster.client(0), 0..1).await;
+    for field in [("consumeType", "CONSUME_ACTIVELY"), ("messageModel", "BROADCASTING")] {
+        let member = join(&cluster, field.1, &[field]).await;
+        member.ok(pull()).await;
+        assert_not_asked(&member).await;
+    }
+}
+
+/// Returns the offset that the broker names, or `None` if the client chooses.
+async fn start_of(client: &TestClient, language: Language, topic: &str, queue_id: i32) -> Option<i64> {
+    let query = without(requests::query_offset(GROUP, topic, queue_id), "setZeroIfNotFound");
+    let response = client.call(Command { language, ..query }).await;
+    (response.code != ResponseCode::QUERY_NOT_FOUND.0).then(|| number(&response, "offset"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_member_gets_the_offsets_that_it_would_choose() {
+    let cluster = start(Cluster::builder().key("accessMessageInMemoryMaxRatio", 0)).await;
+    send(&cluster.client(0), 0..3).await;
+    let cases = [
+        ("CONSUME_FROM_FIRST_OFFSET", Some(0)),
+        ("CONSUME_FROM_LAST_OFFSET", Some(3)),
+        ("CONSUME_FROM_TIMESTAMP", None),
+    ];
+    for (from_where, expected) in cases {
+        let member = join(&cluster, from_where, &[("consumeFromWhere", from_where)]).await;
+        assert_eq!(start_of(&member, Language::JAVA, TOPIC, 0).await, expected, "{from_where}");
+        assert_eq!(start_of(&member, Language::JAVA, TOPIC, 1).await, Some(0), "{from_where} in an empty queue");
+        assert_eq!(start_of(&member, Language::JAVA, RETRY_TOPIC, 0).await, Some(0), "{from_where}");
+    }
+    let member = join(&cluster, "member", &[]).await;
+    assert_eq!(start_of(&member, Language::GO, TOPIC, 1).await, None);
+    alter(&cluster.client(0), ORDINARY).await;
+    assert_eq!(start_of(&member, Language::JAVA, TOPIC, 1).await, None);
+}
