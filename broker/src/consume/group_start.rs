@@ -64,6 +64,10 @@ impl StartQuery {
         StartQuery { group, topic, queue_id, requested }
     }
 
+    pub(crate) fn group(&self) -> &str {
+        &self.group
+    }
+
     fn commits_all_queues(&self) -> bool {
         self.requested == RequestedStart::End && starts_as_requested(&self.topic.attributes)
     }

@@ -5,8 +5,13 @@
 //!
 //! No heartbeat says whether a listener is orderly, and after a restart requests arrive before any heartbeat. So the broker
 //! asks each connection once (GET_CONSUMER_RUNNING_INFO), and applies none of its pulls and commits until it knows.
-//! That request can [block Java's client](ClientThreading) while it has queues without an offset. So the broker asks at the
-//! first heartbeat, and [names the start](super::group_start) of each new queue.
+//!
+//! That request can [block Java's client](ClientThreading) while it has queues without an offset. Three rules prevent that:
+//!
+//! - The broker asks at the first heartbeat, which usually precedes the first queue.
+//! - It [names the start](super::group_start) of each new queue, because the client keeps such an offset.
+//! - It postpones the request if the client has just chosen a start itself, or seems to have blocked on its last connection.
+//!   Pulls get empty responses meanwhile, from which the client takes its offsets.
 //!
 //! A member is a connection. A client on a new connection may have dropped its cache meanwhile, so its commits do not
 //! acknowledge what it got on an earlier one.
@@ -35,6 +40,14 @@ use crate::metadata::tables::groups::Groups;
 const DEPARTURE_GRACE: Duration = Duration::from_secs(3);
 /// A client that has reported no consumer of the group is asked again after this time.
 const NO_CONSUMER_LIFETIME: Duration = Duration::from_secs(5);
+/// A postponed request waits for so long. Each queue gets a response to a pull in this time, also from other masters.
+const POSTPONEMENT: Duration = Duration::from_secs(20);
+/// A client's request waits for so long during a postponement, so that its pulls do not spin.
+const POSTPONED_RESPONSE_DELAY: Duration = Duration::from_secs(1);
+/// A client seems to have blocked if its connection has closed without a report after at least this time.
+const MIN_BLOCK_TIME: Duration = Duration::from_secs(2);
+/// Such a member is remembered for this time, in which its client reconnects.
+const BLOCKED_MEMBER_LIFETIME: Duration = Duration::from_secs(60);
 /// The memory of a [`Member`] without the name of its group.
 const MEMBER_BYTES: usize = 512;
 
@@ -57,6 +70,8 @@ pub(crate) struct Member {
     /// The latest request for the report.
     request: Mutex<Option<RunningInfoRequest>>,
     created_at: Instant,
+    /// Whether an earlier connection from the same host seems to have blocked.
+    follows_block: bool,
     left_at: OnceLock<Instant>,
     _memory: Reservation,
 }
@@ -102,12 +117,18 @@ impl Member {
         Some(if *self.report.get()? == Report::Concurrent { Service::Shared(self) } else { Service::Ordinary })
     }
 
+    fn seems_blocked(&self) -> bool {
+        let lifetime = || self.left_at.get_or_init(Instant::now).saturating_duration_since(self.created_at);
+        self.report.get().is_none() && !self.conn.is_open() && lifetime() >= MIN_BLOCK_TIME
+    }
+
     fn is_obsolete(&self, now: Instant) -> bool {
         if !self.conn.is_open() {
             self.left_at.get_or_init(|| now);
         }
         let has_passed = |since: Instant, time: Duration| now.saturating_duration_since(since) >= time;
-        self.left_at.get().is_some_and(|left_at| has_passed(*left_at, DEPARTURE_GRACE))
+        let grace = if self.seems_blocked() { BLOCKED_MEMBER_LIFETIME } else { DEPARTURE_GRACE };
+        self.left_at.get().is_some_and(|left_at| has_passed(*left_at, grace))
             || self.report.get() == Some(&Report::NoConsumer) && has_passed(self.created_at, NO_CONSUMER_LIFETIME)
     }
 }
@@ -142,17 +163,21 @@ impl SharedGroups {
     }
 
     /// Asks the client on a connection what kind of consumer it is. The requests of a connection share one question.
+    /// The result is `None` if the broker still does not know after a short wait.
     pub(crate) async fn identify(
         &self,
         group: &str,
         conn: &ConnHandle,
         language: Language,
-    ) -> Result<Service, Refusal> {
+    ) -> Result<Option<Service>, Refusal> {
         let member = self.find_or_create(group, conn)?;
         if member.report.get().is_none() {
-            self.ask(&member, group, language)?.wait().await;
+            match self.ask(&member, group, language)? {
+                Some(request) => request.wait().await,
+                None => tokio::time::sleep(POSTPONED_RESPONSE_DELAY).await,
+            }
         }
-        member.service().ok_or_else(|| unidentified(group, "this client has not said what kind of consumer it is"))
+        Ok(member.service())
     }
 
     /// Begins to identify a member of Java's client at its heartbeat, which usually precedes its first queue.
@@ -175,11 +200,9 @@ impl SharedGroups {
         }
     }
 
-    /// Whether request 307 could block a client of the group that has a queue without an offset.
-    pub(crate) fn could_block(&self, group: &str, threading: ClientThreading) -> bool {
-        threading == ClientThreading::CallbackThread
-            && self.popper.is_master()
-            && self.groups.get(group).is_some_and(|group| has_shared_queues(&group))
+    /// Whether this broker asks the members of a group what kind of consumer they are.
+    pub(crate) fn asks_members(&self, group: &str) -> bool {
+        self.popper.is_master() && self.groups.get(group).is_some_and(|group| has_shared_queues(&group))
     }
 
     /// Notes that a member has unregistered.
@@ -243,18 +266,26 @@ impl SharedGroups {
 
     fn find_or_create(&self, group: &str, conn: &ConnHandle) -> Result<Arc<Member>, Refusal> {
         let memory = MEMBERS.try_reserve(MEMBER_BYTES + group.len(), Priority::Normal)?;
-        let create = || {
-            Arc::new(Member {
-                queues: MemberQueues::default(),
-                conn: conn.clone(),
-                report: OnceLock::new(),
-                request: Mutex::default(),
-                created_at: Instant::now(),
-                left_at: OnceLock::new(),
-                _memory: memory,
-            })
-        };
-        Ok(self.members.write().entry(group.into()).or_default().entry(conn.id()).or_insert_with(create).clone())
+        let mut groups = self.members.write();
+        let members = groups.entry(group.into()).or_default();
+        if let Some(member) = members.get(&conn.id()) {
+            return Ok(member.clone());
+        }
+        // A request can precede the heartbeat with the client id, so only the host identifies the client.
+        let follows_block =
+            members.values().any(|it| it.conn.client().ip() == conn.client().ip() && it.seems_blocked());
+        let member = Arc::new(Member {
+            queues: MemberQueues::default(),
+            conn: conn.clone(),
+            report: OnceLock::new(),
+            request: Mutex::default(),
+            created_at: Instant::now(),
+            follows_block,
+            left_at: OnceLock::new(),
+            _memory: memory,
+        });
+        members.insert(conn.id(), member.clone());
+        Ok(member)
     }
 
     fn remove(&self, group: &str, conn: u64) {
@@ -267,8 +298,13 @@ impl SharedGroups {
         }
     }
 
-    /// Returns the open request for a member's report. It sends one if there is none.
-    fn ask(&self, member: &Arc<Member>, group: &str, language: Language) -> Result<RunningInfoRequest, Refusal> {
+    /// Returns the open request for a member's report. It sends one if there is none, unless that is postponed.
+    fn ask(
+        &self,
+        member: &Arc<Member>,
+        group: &str,
+        language: Language,
+    ) -> Result<Option<RunningInfoRequest>, Refusal> {
         let client_id = self.consumers.client_id_on(group, &member.conn);
         // Go's client responds only if the request has its id.
         if client_id.is_none() && language == Language::GO {
@@ -276,7 +312,12 @@ impl SharedGroups {
         }
         let mut latest = member.request.lock();
         if let Some(request) = latest.as_ref().filter(|request| request.is_open() || member.report.get().is_some()) {
-            return Ok(request.clone());
+            return Ok(Some(request.clone()));
+        }
+        let chose_start_at = self.consumers.chose_start_at(group, &member.conn);
+        let postponed_at = chose_start_at.max(member.follows_block.then_some(member.created_at));
+        if language == Language::JAVA && postponed_at.is_some_and(|time| time.elapsed() < POSTPONEMENT) {
+            return Ok(None);
         }
         let on_response = {
             let (member, consumers, group) = (member.clone(), self.consumers.clone(), group.to_owned());
@@ -284,7 +325,7 @@ impl SharedGroups {
         };
         let runtime = &self.popper.runtime;
         let request = RunningInfoRequest::send(runtime, &member.conn, group, client_id.as_deref(), on_response)?;
-        Ok(latest.insert(request).clone())
+        Ok(Some(latest.insert(request).clone()))
     }
 }
 
@@ -304,7 +345,8 @@ impl Report {
     }
 }
 
-fn unidentified(group: &str, reason: &str) -> Refusal {
+/// Returns the error for a request that needs to know how its connection is served.
+pub(crate) fn unidentified(group: &str, reason: &str) -> Refusal {
     Refusal::new(ResponseCode::SYSTEM_BUSY, format!("the group {group} has shared queues, and {reason}"))
 }
 

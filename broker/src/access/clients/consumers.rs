@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use config::member_groups::MemberId;
 use config::{BrokerConfig, Live};
@@ -77,6 +78,8 @@ struct Group {
 #[derive(Clone, Copy)]
 struct MemberDetails {
     start: RequestedStart,
+    /// The last time that the broker has left the start of a queue to the member.
+    chose_start_at: Option<Instant>,
     /// The host of the replica that forwards the member's heartbeats.
     replica: Option<IpAddr>,
 }
@@ -185,7 +188,8 @@ impl Consumers {
             group.from_where = data.consume_from_where;
             group.wants_notices = notify;
             let start = RequestedStart::of(data);
-            group.details.entry(id).or_insert(MemberDetails { start, replica: None }).start = start;
+            let details = MemberDetails { start, chose_start_at: None, replica: None };
+            group.details.entry(id).or_insert(details).start = start;
             let joined = group.insert(Member { client: client.clone(), seen: now }).is_none();
             if joined {
                 tracing::info!(group = name, client = &*client.id, peer = %client.conn.client(), "a consumer joined");
@@ -306,6 +310,19 @@ impl Consumers {
         let table = self.table.read();
         let details = table.groups.get(group).and_then(|group| group.details.get(&conn.id()));
         details.map_or(RequestedStart::Unknown, |details| details.start)
+    }
+
+    /// Records that the member on a connection chooses the start of a queue, so that it has no offset of it for a while.
+    pub(crate) fn note_chosen_start(&self, group: &str, conn: &ConnHandle) {
+        let mut table = self.table.write();
+        if let Some(details) = table.groups.get_mut(group).and_then(|group| group.details.get_mut(&conn.id())) {
+            details.chose_start_at = Some(Instant::now());
+        }
+    }
+
+    /// Returns the time of the last [`Consumers::note_chosen_start`].
+    pub(crate) fn chose_start_at(&self, group: &str, conn: &ConnHandle) -> Option<Instant> {
+        self.table.read().groups.get(group)?.details.get(&conn.id())?.chose_start_at
     }
 
     /// The subscription of a connected group to a topic.

@@ -2,7 +2,8 @@
 //!
 //! Java's client handles that request on a callback thread, and first queries the offset of each queue that has none in its
 //! memory. From 5.2.0 on, the response to a query needs a callback thread too. A client with one CPU has only one, so it
-//! stands still for 5 s for each such queue, whichever broker the queue belongs to.
+//! stands still for 5 s for each such queue, whichever broker the queue belongs to. It closes that broker's connection
+//! after each timeout.
 //!
 //! A request therefore stays open when those who wait for it give up, and its owner sends no second one meanwhile.
 

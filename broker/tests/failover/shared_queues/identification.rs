@@ -8,7 +8,7 @@ use test_cluster::{Cluster, TestClient};
 use test_support::eventually;
 
 use super::member::{GROUP, RETRY_TOPIC, TOPIC, concurrent};
-use super::{ORDINARY, alter, send, start};
+use super::{ORDINARY, SHARED, alter, send, start};
 
 /// Returns a member whose heartbeat has these fields.
 async fn join(cluster: &Cluster, id: &str, fields: &[(&str, &str)]) -> TestClient {
@@ -50,7 +50,7 @@ async fn a_member_is_asked_once_at_its_first_heartbeat_and_may_respond_late() {
     let question = question(&member).await;
     let pulls = [member.write(pull()).await, member.write(pull()).await];
     for opaque in pulls {
-        assert_eq!(member.response(opaque).await.code, ResponseCode::SYSTEM_BUSY.0);
+        assert_eq!(member.response(opaque).await.code, ResponseCode::PULL_RETRY_IMMEDIATELY.0);
     }
     member.heartbeat("slow", GROUP, &[TOPIC]).await;
     assert_eq!(member.members(GROUP).await.unwrap(), ["other", "slow"]);
@@ -65,11 +65,11 @@ async fn a_late_error_does_not_make_a_member_an_ordinary_one() {
     send(&cluster.client(0), 0..1).await;
     let member = join(&cluster, "slow", &[]).await;
     let first = question(&member).await;
-    assert_eq!(member.call(pull()).await.code, ResponseCode::SYSTEM_BUSY.0);
+    assert_eq!(member.call(pull()).await.code, ResponseCode::PULL_RETRY_IMMEDIATELY.0);
     // A proxy responds in this way when its own timeout has passed.
     member.respond(&first, Command { code: ResponseCode::SYSTEM_ERROR.0, ..first.clone() }).await;
     for _ in 0..2 {
-        assert_eq!(member.call(pull()).await.code, ResponseCode::SYSTEM_BUSY.0);
+        assert_eq!(member.call(pull()).await.code, ResponseCode::PULL_RETRY_IMMEDIATELY.0);
     }
     report(&member, &question(&member).await).await;
     eventually(async || member.call(pull()).await.code == ResponseCode::SUCCESS.0).await;
@@ -112,4 +112,35 @@ async fn a_new_member_gets_the_offsets_that_it_would_choose() {
     assert_eq!(start_of(&member, Language::GO, TOPIC, 1).await, None);
     alter(&cluster.client(0), ORDINARY).await;
     assert_eq!(start_of(&member, Language::JAVA, TOPIC, 1).await, None);
+}
+
+/// Checks that a member gets an empty response, from which Java's client takes its offset, and no request.
+async fn assert_postponed(member: &TestClient) {
+    let response = member.call(pull()).await;
+    assert_eq!(ResponseCode(response.code), ResponseCode::PULL_RETRY_IMMEDIATELY);
+    assert_eq!(number(&response, "nextBeginOffset"), 0);
+    assert_eq!(member.call(requests::commit_offset(GROUP, TOPIC, 0, 1)).await.code, ResponseCode::SYSTEM_BUSY.0);
+    assert_not_asked(member).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_has_just_chosen_a_start_is_not_asked_when_the_attribute_is_set() {
+    let cluster = start(Cluster::builder()).await;
+    alter(&cluster.client(0), ORDINARY).await;
+    let member = join(&cluster, "new", &[]).await;
+    assert_eq!(start_of(&member, Language::JAVA, TOPIC, 1).await, None);
+    alter(&cluster.client(0), SHARED).await;
+    assert_postponed(&member).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_has_blocked_is_not_asked_again_when_it_reconnects() {
+    let cluster = start(Cluster::builder()).await;
+    let blocked = join(&cluster, "small", &[]).await;
+    question(&blocked).await;
+    assert_eq!(blocked.call(pull()).await.code, ResponseCode::PULL_RETRY_IMMEDIATELY.0);
+    blocked.close();
+    let connections = requests::request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", GROUP)]);
+    eventually(async || cluster.client(0).call(connections.clone()).await.code != 0).await;
+    assert_postponed(&join(&cluster, "small", &[]).await).await;
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use remoting::header::{self, Empty};
-use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::server::{ConnHandle, Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::access::clients::{ClientThreading, Consumers};
@@ -43,6 +43,7 @@ pub(super) const ROUTE: Route = Route {
 };
 
 /// Responds with the committed offset, or else with the [start of the group](crate::consume::group_start).
+#[derive(Clone)]
 struct QueryConsumerOffset {
     starts: Arc<GroupStarts>,
     consumers: Arc<Consumers>,
@@ -55,6 +56,21 @@ fn response(start: Start) -> Reply {
     match start {
         Start::At(offset) => Reply::ok().header(&header::QueryConsumerOffsetResponse { offset }),
         Start::ClientChooses => Reply::error(ResponseCode::QUERY_NOT_FOUND, NEW_GROUP_REMARK),
+    }
+}
+
+impl QueryConsumerOffset {
+    /// Request 307 can block a client that has chosen a start itself. So the broker chooses for it, or else notes the time.
+    fn respond(&self, query: &StartQuery, mut start: Start, conn: &ConnHandle, threading: ClientThreading) -> Reply {
+        if start == Start::ClientChooses && threading == ClientThreading::CallbackThread {
+            if self.shared_groups.asks_members(query.group()) {
+                start = self.starts.predict_choice(query);
+            }
+            if start == Start::ClientChooses {
+                self.consumers.note_chosen_start(query.group(), conn);
+            }
+        }
+        response(start)
     }
 }
 
@@ -92,18 +108,15 @@ impl Handler for QueryConsumerOffset {
             return response(Start::ClientChooses).into();
         };
         let requested = self.consumers.requested_start(&request.consumer_group, cx.conn());
-        let needs_offset = self.shared_groups.could_block(&request.consumer_group, ClientThreading::of(cx.request()));
+        let threading = ClientThreading::of(cx.request());
         let query = StartQuery::new(request.consumer_group.into_owned(), topic, queue_id, requested);
-        let respond = move |starts: &GroupStarts, query: &StartQuery, start| match start {
-            Start::ClientChooses if needs_offset => response(starts.predict_choice(query)),
-            _ => response(start),
-        };
         if let Ok(Some(start)) = self.starts.find_locally(&query) {
-            return respond(&self.starts, &query, start).into();
+            return self.respond(&query, start, cx.conn(), threading).into();
         }
-        let starts = self.starts.clone();
+        let (handler, conn) = (self.clone(), cx.conn().clone());
         Outcome::Later(Box::pin(async move {
-            starts.find(&query).await.map_or_else(Reply::from, |start| respond(&starts, &query, start))
+            let start = handler.starts.find(&query).await;
+            start.map_or_else(Reply::from, |start| handler.respond(&query, start, &conn, threading))
         }))
     }
 }
