@@ -10,7 +10,7 @@ use test_cluster::requests::{create_topic, message};
 use test_cluster::{Cluster, Relay};
 use test_support::LoggedProcess;
 
-use super::member::{Client, Journal, Member, REQUESTS_FILE};
+use super::member::{Client, Cpus, Journal, Member, REQUESTS_FILE};
 use super::servers::{self, FIRST_BROKERS};
 use super::{POLL_INTERVAL, log_directory, on_each_implementation, report};
 
@@ -58,7 +58,9 @@ fn no_new_consumer_waits_for_a_heartbeat() {
     }
     println!("The time until a new consumer has a message of each master.\n\n{}", report::table(&rows));
     for (_, starts) in results.iter().filter(|(kind, _)| *kind == ServerKind::FerroMq) {
-        assert_eq!(starts.iter().filter(|start| start.has_waited_for_heartbeat()).count(), 0);
+        // The newer client is not asked for its SQL92 expression, because that could block it.
+        let served = starts.iter().filter(|start| start.client == Client::V4_9 || start.filter_type == "TAG");
+        assert_eq!(served.filter(|start| start.has_waited_for_heartbeat()).count(), 0);
     }
 }
 
@@ -95,7 +97,7 @@ async fn start_consumers(cluster: &Cluster, client: Client, directory: &Path) ->
     let mut journal = Journal::create(directory);
     let relay = Relay::new("app", &directory.join(REQUESTS_FILE));
     let name_server = relay.relay_cluster(cluster.name_server_addr(), &FIRST_BROKERS.map(|it| cluster.addr(it)));
-    let mut member = Member::spawn("app", client, name_server, TOPIC, directory);
+    let mut member = Member::spawn("app", client, Cpus::All, name_server, TOPIC, directory);
     let filter = |number: usize| FILTERS[number % FILTERS.len()];
     let mut unstarted = 0..STARTS_PER_CLIENT;
     let mut start_next = |member: &mut Member| {

@@ -4,13 +4,17 @@
 //! words that tabs separate:
 //!
 //! - `start GROUP CONSUMER POSITION FILTER_TYPE FILTER BROKER`. The position is `first`, `last` or Unix milliseconds.
-//!   Until a second member joins, the consumer takes only the queues of `BROKER`, unless that is `*`.
+//!   Until a second member joins, the consumer takes only the queues of `BROKER`, unless that is `*`. The consumer
+//!   `JavaPushWithoutHeartbeat` omits the heartbeat of its first rebalance, as the client does while another one is under way.
 //! - `worker ID GROUP TOPIC LISTENER_MILLIS` starts a push consumer whose shutdown waits for its listener. The journal and
 //!   `stop` name it by its id instead of its group. After `hang`, the listeners of all workers never return.
+//! - `producer GROUP TOPIC` starts the process's transactional producer, and `transaction TOPIC BODY` sends a half message
+//!   with it. The producer commits only those transactions whose body does not begin with the member's name.
 //! - `stop GROUP` shuts one consumer down. `exit` shuts all of them down, and ends the process.
 //!
 //! All members append to one journal, so its lines are in the order of their events: `MILLIS MEMBER WORD GROUP TEXT`.
 //! The words are `READY`, `STARTING`, `STARTED`, `CONSUMED` with the body, `HANGING`, `STOPPED` and `FAILED`.
+//! `PREPARED` has the body of a half message in place of the group.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -82,6 +86,13 @@ impl Client {
     }
 }
 
+/// The processors that a JVM sees. The remoting client has a callback thread for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cpus {
+    One,
+    All,
+}
+
 pub(super) struct Member {
     pub(super) name: String,
     pub(super) client: Client,
@@ -91,12 +102,22 @@ pub(super) struct Member {
 
 impl Member {
     /// Starts a JVM without a consumer. The client writes its logs below `directory`.
-    pub(super) fn spawn(instance: &str, client: Client, server: SocketAddr, topic: &str, directory: &Path) -> Member {
+    pub(super) fn spawn(
+        instance: &str,
+        client: Client,
+        cpus: Cpus,
+        server: SocketAddr,
+        topic: &str,
+        directory: &Path,
+    ) -> Member {
         let name = format!("{instance}-{}", client.name());
         let home = directory.join(&name);
         std::fs::create_dir(&home).unwrap();
         let mut options = Java::options_for(client.name(), &home);
         options.extend(JVM_OPTIONS.map(str::to_owned));
+        if cpus == Cpus::One {
+            options.push("-XX:ActiveProcessorCount=1".to_owned());
+        }
         let java = match client {
             Client::V4_9 | Client::V5_5 => Java::short(&client.classes(), "compat.Member", &options),
             // A class archive cannot have a directory in its class path.

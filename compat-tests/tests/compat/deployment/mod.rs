@@ -1,4 +1,4 @@
-//! Real Java consumers go through the starts, rollouts and faults of an ordinary deployment.
+//! Real Java consumers and transactional producers go through the starts, rollouts and faults of an ordinary deployment.
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -8,12 +8,14 @@
 
 mod consumer_starts;
 mod member;
+mod one_cpu;
 mod plan;
 mod producer;
 mod report;
 mod run;
 mod servers;
 mod shared_queues;
+mod transactions;
 
 use std::path::PathBuf;
 use std::time::Duration;

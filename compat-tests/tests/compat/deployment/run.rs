@@ -14,10 +14,11 @@ use test_cluster::{BROKER_NAME, Cluster, Relay};
 use test_support::{LoggedProcess, until};
 use tokio::time::{sleep, sleep_until};
 
-use super::member::{Client, Journal, Member, REQUESTS_FILE, instant, unix_millis};
+use super::member::{Client, Cpus, Journal, Member, REQUESTS_FILE, instant, unix_millis};
 use super::plan::{BROKERS, Event, FLOWS, Group, Plan, Position, QUEUES_PER_BROKER, topic};
 use super::producer::Producer;
 use super::servers::{self, FIRST_BROKERS};
+use super::transactions::Transactions;
 use super::{POLL_INTERVAL, report};
 
 /// Each queue has so many old messages before the groups' timestamp, and as many after it.
@@ -64,6 +65,7 @@ pub(super) struct Run<'p> {
     timestamp: u64,
     checker: Arc<Mutex<Checker>>,
     producer: Arc<Mutex<Producer>>,
+    transactions: Transactions,
     journal: Journal,
     /// The member, word and group of each entry in the journal, except for consumed messages.
     milestones: BTreeSet<[String; 3]>,
@@ -76,6 +78,7 @@ impl Run<'_> {
         }
         let cluster = servers::start(kind).await;
         let (_proxy, proxy) = servers::start_proxy(kind, &cluster).await;
+        Transactions::create_topic(&cluster).await;
         let checker = Arc::new(Mutex::new(Checker::new(FLOWS)));
         let mut producer = Producer::new(checker.clone());
         FIRST_BROKERS.iter().for_each(|_| producer.add_broker(&cluster));
@@ -93,6 +96,7 @@ impl Run<'_> {
             timestamp: 0,
             checker,
             producer: Arc::new(Mutex::new(producer)),
+            transactions: Transactions::default(),
             milestones: BTreeSet::new(),
         };
         run.create_old_messages_and_groups().await;
@@ -103,6 +107,7 @@ impl Run<'_> {
         }
         producing.abort();
         run.drain().await;
+        run.await_commits().await;
         servers::save_logs(&run.cluster, &run.directory);
         let checker = std::mem::replace(&mut *run.checker(), Checker::new(FLOWS));
         Outcome { checker, directory: run.directory }
@@ -150,6 +155,7 @@ impl Run<'_> {
         self.begin(report::START);
         self.start_consumers(BROKER_NAME).await;
         self.settle(1, Duration::ZERO).await;
+        self.open_transactions(0).await;
         self.spawn_instance().await;
         self.begin(report::JOIN);
         self.start_consumers("*").await;
@@ -160,6 +166,7 @@ impl Run<'_> {
     }
 
     async fn apply(&mut self, event: Event, target: usize) {
+        self.open_transactions(target).await;
         let mut observation = REBALANCE_TIME;
         match event {
             Event::Rollout => {
@@ -244,19 +251,31 @@ impl Run<'_> {
 /// Instances.
 impl Run<'_> {
     /// Starts the JVMs of another instance. Their ids ascend, so the oldest instance gets the first broker's queues.
+    /// Every second instance has one CPU.
     async fn spawn_instance(&mut self) {
-        let name = format!("app{:02}", self.instances.len() + self.old_relays.len());
+        let number = self.instances.len() + self.old_relays.len();
+        let name = format!("app{number:02}");
+        let cpus = if number.is_multiple_of(2) { Cpus::One } else { Cpus::All };
         let relay = Relay::new(&name, &self.directory.join(REQUESTS_FILE));
         let brokers = Vec::from_iter(self.cluster.all().map(|broker| self.cluster.addr(broker)));
         let name_server = relay.relay_cluster(self.cluster.name_server_addr(), &brokers);
         let members = Client::ALL.map(|client| {
             let server = if client == Client::Grpc { relay.relay_port(self.proxy) } else { name_server };
-            Member::spawn(&name, client, server, &topic(), &self.directory)
+            Member::spawn(&name, client, cpus, server, &topic(), &self.directory)
         });
         let names = Vec::from_iter(members.iter().map(|member| member.name.clone()));
         self.instances.push(Instance { members: members.into(), relay });
         for name in names {
             self.wait_for_milestone([name, "READY".to_owned(), "-".to_owned()]).await;
+        }
+        for milestone in Transactions::start_producers(&mut self.instances.last_mut().expect("an instance").members) {
+            self.wait_for_milestone(milestone).await;
+        }
+    }
+
+    async fn open_transactions(&mut self, instance: usize) {
+        for milestone in self.transactions.open(&mut self.instances[instance].members) {
+            self.wait_for_milestone(milestone).await;
         }
     }
 
@@ -359,6 +378,14 @@ impl Run<'_> {
             self.wait(deadline.saturating_duration_since(Instant::now()), is_done).await;
         }
         self.read_journal();
+    }
+
+    async fn await_commits(&mut self) {
+        self.wait(STALL_TIMEOUT, async |run| run.transactions.uncommitted(&run.cluster).await.is_empty()).await;
+        for body in self.transactions.uncommitted(&self.cluster).await {
+            let text = format!("{:?}: no member has committed the transaction {body}", self.kind);
+            self.checker().violations.report(Violation::Stalled, text);
+        }
     }
 
     /// Returns a group's lag in each queue of the first `brokers` brokers; `None` if it has no offset there.

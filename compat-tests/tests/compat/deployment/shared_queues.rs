@@ -11,7 +11,7 @@ use test_cluster::requests::{create_group, create_topic, message};
 use test_support::LoggedProcess;
 use tokio::time::sleep;
 
-use super::member::{Client, Journal, Member};
+use super::member::{Client, Cpus, Journal, Member};
 use super::servers::{self, FIRST_BROKERS};
 use super::{POLL_INTERVAL, log_directory, on_each_implementation, report};
 
@@ -165,7 +165,7 @@ impl Application {
         cluster.create_topic(create_topic("WarmUp", 1), FIRST_BROKERS).await;
         let journal = Journal::create(&directory);
         let spawn = |(number, client)| {
-            Member::spawn(&format!("app{number}"), client, cluster.name_server_addr(), "WarmUp", &directory)
+            Member::spawn(&format!("app{number}"), client, Cpus::All, cluster.name_server_addr(), "WarmUp", &directory)
         };
         let processes = CLIENTS.into_iter().enumerate().map(spawn).collect();
         let (sent, consumed, active_workers, milestones) = Default::default();

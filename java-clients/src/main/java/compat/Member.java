@@ -6,15 +6,18 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.OutputStream;
 import java.io.UncheckedIOException;
+import java.lang.reflect.Field;
 import java.nio.charset.StandardCharsets;
 import java.text.SimpleDateFormat;
 import java.util.Date;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.Lock;
 import java.util.stream.Collectors;
 import org.apache.rocketmq.client.consumer.DefaultLitePullConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
@@ -25,25 +28,34 @@ import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
 import org.apache.rocketmq.client.exception.MQClientException;
+import org.apache.rocketmq.client.impl.MQClientManager;
+import org.apache.rocketmq.client.impl.factory.MQClientInstance;
 import org.apache.rocketmq.client.producer.DefaultMQProducer;
+import org.apache.rocketmq.client.producer.LocalTransactionState;
+import org.apache.rocketmq.client.producer.TransactionListener;
+import org.apache.rocketmq.client.producer.TransactionMQProducer;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
+import org.apache.rocketmq.common.message.Message;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
 
 /**
- * The remoting consumers of one application process in the deployment test. A running client has its default timers.
+ * The remoting clients of one application process in the deployment test. A running client has its default timers.
  * {@code compat-tests/tests/compat/deployment/member.rs} describes the arguments, the commands and the journal.
  */
 public final class Member {
     private static final long PROCESSING_MILLIS = 20;
     private static final int WORKER_THREADS = 8;
+    /** A rebalance ends within this time, and the next periodic heartbeat comes after it. */
+    private static final long HEARTBEAT_BLOCK_MILLIS = 15_000;
 
     private final String name;
     private final String nameServer;
     private final String topic;
     private final OutputStream journal;
-    private final Map<String, AutoCloseable> consumers = new ConcurrentHashMap<>();
+    private final Map<String, AutoCloseable> clients = new ConcurrentHashMap<>();
     private volatile boolean isHanging;
+    private volatile TransactionMQProducer transactionalProducer;
 
     private Member(String[] args) throws IOException {
         name = args[0];
@@ -89,25 +101,33 @@ public final class Member {
             switch (words[0]) {
                 case "start":
                     record("STARTING", words[1], "-");
-                    consumers.put(words[1], words[2].equals("JavaLitePull") ? startLitePull(words) : startPush(words));
+                    clients.put(words[1], words[2].equals("JavaLitePull") ? startLitePull(words) : startPush(words));
                     record("STARTED", words[1], "-");
                     break;
                 case "worker":
-                    consumers.put(words[1], startWorker(words[1], words[2], words[3], Long.parseLong(words[4])));
+                    clients.put(words[1], startWorker(words[1], words[2], words[3], Long.parseLong(words[4])));
                     record("STARTED", words[1], "-");
+                    break;
+                case "producer":
+                    clients.put(words[1], startProducer(words[1], words[2]));
+                    record("STARTED", words[1], "-");
+                    break;
+                case "transaction":
+                    sendHalfMessage(words[1], words[2]);
+                    record("PREPARED", words[2], "-");
                     break;
                 case "hang":
                     isHanging = true;
                     record("HANGING", "-", "-");
                     break;
                 case "stop":
-                    consumers.remove(words[1]).close();
+                    clients.remove(words[1]).close();
                     record("STOPPED", words[1], "-");
                     break;
                 case "exit":
-                    for (Map.Entry<String, AutoCloseable> consumer : consumers.entrySet()) {
-                        consumer.getValue().close();
-                        record("STOPPED", consumer.getKey(), "-");
+                    for (Map.Entry<String, AutoCloseable> client : clients.entrySet()) {
+                        client.getValue().close();
+                        record("STOPPED", client.getKey(), "-");
                     }
                     System.exit(0);
                     break;
@@ -127,7 +147,8 @@ public final class Member {
         consumer.setInstanceName(name + "-" + group);
         consumer.setConsumeFromWhere(position(words[3]));
         consumer.setConsumeTimestamp(timestamp(words[3]));
-        consumer.setAllocateMessageQueueStrategy(new Allocation(words[6]));
+        consumer.setAllocateMessageQueueStrategy(words[2].equals("JavaPushWithoutHeartbeat")
+            ? new HeartbeatBlocker(consumer) : new Allocation(words[6]));
         consumer.setConsumeThreadMin(4);
         consumer.subscribe(topic, words[4].equals("SQL92") ? MessageSelector.bySql(words[5]) : MessageSelector.byTag(words[5]));
         if (words[2].equals("JavaOrderly")) {
@@ -194,6 +215,46 @@ public final class Member {
         };
     }
 
+    private AutoCloseable startProducer(String group, String transactionTopic) throws MQClientException {
+        TransactionMQProducer producer = new TransactionMQProducer(group);
+        producer.setNamesrvAddr(nameServer);
+        producer.setInstanceName(name + "-" + group);
+        producer.setTransactionListener(new TransactionListener() {
+            @Override
+            public LocalTransactionState executeLocalTransaction(Message message, Object argument) {
+                return LocalTransactionState.UNKNOW;
+            }
+
+            @Override
+            public LocalTransactionState checkLocalTransaction(MessageExt message) {
+                boolean isOwn = new String(message.getBody(), StandardCharsets.UTF_8).startsWith(name);
+                return isOwn ? LocalTransactionState.UNKNOW : LocalTransactionState.COMMIT_MESSAGE;
+            }
+        });
+        Startup.run(producer, () -> {
+            producer.start();
+            // A producer joins its group only at the brokers whose routes it knows.
+            MQClientInstance instance = MQClientManager.getInstance().getOrCreateMQClientInstance(producer);
+            instance.updateTopicRouteInfoFromNameServer(transactionTopic);
+            instance.sendHeartbeatToAllBrokerWithLock();
+        });
+        transactionalProducer = producer;
+        return producer::shutdown;
+    }
+
+    private void sendHalfMessage(String transactionTopic, String body) throws InterruptedException {
+        while (true) {
+            try {
+                transactionalProducer.sendMessageInTransaction(new Message(transactionTopic, body.getBytes(StandardCharsets.UTF_8)), null);
+                return;
+            } catch (MQClientException e) {
+                // A send times out on a busy machine.
+                e.printStackTrace();
+                Thread.sleep(100);
+            }
+        }
+    }
+
     private static ConsumeFromWhere position(String start) {
         switch (start) {
             case "first":
@@ -227,6 +288,49 @@ public final class Member {
             journal.write(line.getBytes(StandardCharsets.UTF_8));
         } catch (IOException e) {
             throw new UncheckedIOException(e);
+        }
+    }
+
+    /** The default allocation. During the first one, another thread takes the lock that each heartbeat needs. */
+    private static final class HeartbeatBlocker extends AllocateMessageQueueAveragely {
+        private final DefaultMQPushConsumer consumer;
+        private final AtomicBoolean hasBlocked = new AtomicBoolean();
+
+        HeartbeatBlocker(DefaultMQPushConsumer consumer) {
+            this.consumer = consumer;
+        }
+
+        @Override
+        public List<MessageQueue> allocate(String group, String member, List<MessageQueue> queues, List<String> members) {
+            if (!hasBlocked.getAndSet(true)) {
+                try {
+                    blockHeartbeats();
+                } catch (ReflectiveOperationException | InterruptedException e) {
+                    // The client would only log an exception, and the test would not notice it.
+                    e.printStackTrace();
+                    Runtime.getRuntime().halt(1);
+                }
+            }
+            return super.allocate(group, member, queues, members);
+        }
+
+        private void blockHeartbeats() throws ReflectiveOperationException, InterruptedException {
+            Field field = MQClientInstance.class.getDeclaredField("lockHeartbeat");
+            field.setAccessible(true);
+            Lock lock = (Lock) field.get(MQClientManager.getInstance().getOrCreateMQClientInstance(consumer));
+            CountDownLatch locked = new CountDownLatch(1);
+            new Thread(() -> {
+                lock.lock();
+                locked.countDown();
+                try {
+                    Thread.sleep(HEARTBEAT_BLOCK_MILLIS);
+                } catch (InterruptedException e) {
+                    Thread.currentThread().interrupt();
+                } finally {
+                    lock.unlock();
+                }
+            }).start();
+            locked.await();
         }
     }
 
