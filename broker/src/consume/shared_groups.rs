@@ -163,8 +163,18 @@ impl SharedGroups {
     }
 
     /// Asks the client on a connection what kind of consumer it is. The requests of a connection share one question.
-    /// The result is `None` if the broker still does not know after a short wait.
     pub(crate) async fn identify(
+        &self,
+        group: &str,
+        conn: &ConnHandle,
+        language: Language,
+    ) -> Result<Service, Refusal> {
+        let service = self.try_identify(group, conn, language).await?;
+        service.ok_or_else(|| unidentified(group, "this client has not said what kind of consumer it is"))
+    }
+
+    /// As [`SharedGroups::identify`], but returns `None` if the broker still does not know after a short wait.
+    pub(crate) async fn try_identify(
         &self,
         group: &str,
         conn: &ConnHandle,
@@ -345,8 +355,7 @@ impl Report {
     }
 }
 
-/// Returns the error for a request that needs to know how its connection is served.
-pub(crate) fn unidentified(group: &str, reason: &str) -> Refusal {
+fn unidentified(group: &str, reason: &str) -> Refusal {
     Refusal::new(ResponseCode::SYSTEM_BUSY, format!("the group {group} has shared queues, and {reason}"))
 }
 

@@ -77,7 +77,7 @@ impl Puller {
                 let group = pull.checked.group.clone();
                 let conn = cx.conn().clone();
                 Some(Outcome::Later(Box::pin(async move {
-                    groups.identify(group.name(), &conn, language).await.map_or_else(Reply::from, |_| reply(&page))
+                    groups.try_identify(group.name(), &conn, language).await.map_or_else(Reply::from, |_| reply(&page))
                 })))
             }
         }

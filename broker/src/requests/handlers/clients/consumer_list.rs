@@ -58,8 +58,8 @@ impl Handler for ListConsumers {
         let conn = cx.conn().clone();
         Outcome::Later(Box::pin(async move {
             // The true list is safe for every client.
-            let service = handler.shared_groups.identify(&group, &conn, language).await.ok().flatten();
-            handler.list(&group, &conn, &service.unwrap_or(Service::Ordinary))
+            let service = handler.shared_groups.identify(&group, &conn, language).await.unwrap_or(Service::Ordinary);
+            handler.list(&group, &conn, &service)
         }))
     }
 }

@@ -14,7 +14,7 @@ use crate::access::users::Users;
 use crate::base::message::refusal::Refusal;
 use crate::base::names;
 use crate::cluster::static_topics::{Commit, LogicalOffsets};
-use crate::consume::shared_groups::{Service, SharedGroups, unidentified};
+use crate::consume::shared_groups::{Service, SharedGroups};
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::topics::TopicTable;
@@ -129,9 +129,7 @@ impl Handler for UpdateConsumerOffset {
             let group = group.to_owned();
             let topic = topic.to_owned();
             return Outcome::Later(Box::pin(async move {
-                let service = shared_groups.identify(&group, &conn, language).await.and_then(|service| {
-                    service.ok_or_else(|| unidentified(&group, "this client has not said what kind of consumer it is"))
-                });
+                let service = shared_groups.identify(&group, &conn, language).await;
                 let commit = OffsetCommit { group: &group, topic: &topic, queue_id, offset };
                 let applied = service.and_then(|service| commit.apply(&service, &offsets, &shared_groups));
                 applied.map_or_else(Reply::from, |_| Reply::ok())
