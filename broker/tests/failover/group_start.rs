@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use remoting::body::register::V5_0_0;
-use remoting::{Command, RequestCode, ResponseCode};
+use remoting::{Command, Language, RequestCode, ResponseCode};
 use serde_json::{Value, json};
 use test_cluster::requests::{self, set, without};
 use test_cluster::responses::number;
@@ -300,7 +300,9 @@ async fn the_proxy_hides_a_failed_query_from_a_client_of_version_4() {
     let old_query = Command { version: V5_0_0 - 1, ..query("G", "T", 0) };
     assert_eq!(start_of(&client, old_query.clone()).await, Some(2));
     cluster.broker(0).kill();
-    client.write(old_query).await;
+    client.write(old_query.clone()).await;
+    let go_query = Command { language: Language::GO, ..old_query };
+    assert_eq!(client.call(go_query).await.code, ResponseCode::SYSTEM_ERROR.0, "for Go's client");
     assert_eq!(client.call(query("G", "T", 0)).await.code, ResponseCode::SYSTEM_ERROR.0, "for a client of version 5");
     assert!(client.next(Duration::from_millis(300)).await.is_none());
 }
