@@ -5,8 +5,8 @@ use crate::config_keys;
 config_keys! {
 /// The controller's JRaft group.
 pub struct JraftConfig {
-    "jRaftElectionTimeoutMs" j_raft_election_timeout_ms: i32 = 1000, inert,
-        "Milliseconds without a leader before an election.";
+    "jRaftElectionTimeoutMs" j_raft_election_timeout_ms: i32 = 1000, static,
+        "Time without a leader before the controllers elect another, in ms. It applies to any controllerType; a value below 1000 counts as 1000.";
     "jRaftScanWaitTimeoutMs" j_raft_scan_wait_timeout_ms: i32 = 1000, inert,
         "Milliseconds that a look for silent brokers waits.";
     "jRaftSnapshotIntervalSecs" j_raft_snapshot_interval_secs: i32 = 3600, inert,

@@ -32,8 +32,9 @@ mod unregistered;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use config::{Config, ControllerSetup, Live, LiveFile, NettyServerConfig, Unsupported, unsupported};
+use config::{Config, ControllerSetup, JraftConfig, Live, LiveFile, NettyServerConfig, Unsupported, unsupported};
 use program::check::Report;
 use program::listen::{self, BadAddress};
 use program::metrics::{BadPort, Export};
@@ -156,14 +157,16 @@ impl Inputs {
     }
 }
 
-fn raft_options(peers: &Peers, client: Client) -> raft::Options {
+fn raft_options(peers: &Peers, jraft: &JraftConfig, client: Client) -> raft::Options {
+    let default = raft::Times::default();
+    let election = Duration::from_millis(u64::try_from(jraft.j_raft_election_timeout_ms).unwrap_or(0));
     raft::Options {
         dir: peers.dir.clone(),
         group: peers.group.clone(),
         self_id: peers.me.id.clone(),
         members: peers.members.clone(),
         client,
-        times: raft::Times::default(),
+        times: raft::Times { election: election.max(default.election), ..default },
     }
 }
 
@@ -172,7 +175,8 @@ pub async fn check_startup(setup: &ControllerSetup, report: &mut Report) {
     let Some(Inputs { peers, address, .. }) = report.step(Inputs::read(setup)) else { return };
     program::tls::directory_notes(&setup.tls, &setup.properties).into_iter().for_each(|note| report.note(note));
     report.metrics::<Source>(&metrics::settings(&setup.controller));
-    report.step(Node::check(&raft_options(&peers, Client::with(ClientOptions::default())), Groups::default()).await);
+    let options = raft_options(&peers, &setup.jraft, Client::with(ClientOptions::default()));
+    report.step(Node::check(&options, Groups::default()).await);
     report.port(address, |source| StartError::Listen { address, source });
     if !peers.dir.exists() {
         report.note(format!(
@@ -206,7 +210,7 @@ async fn start_server(setup: ControllerSetup, settings: LiveFile) -> Result<Runn
     let config = setup.controller;
     let metrics = Export::open(&metrics::settings(&config))?;
     let client = Client::with(ClientOptions { serialize, tls: Some(tls.clone()), ..ClientOptions::default() });
-    let node = Node::start(raft_options(&peers, client.clone()), Groups::default()).await?;
+    let node = Node::start(raft_options(&peers, &setup.jraft, client.clone()), Groups::default()).await?;
 
     let config = Arc::new(Live::new(config));
     let settings = Arc::new(settings.with(Arc::clone(&config)).with(Arc::new(Live::new(netty.clone()))));
@@ -241,4 +245,25 @@ async fn start_server(setup: ControllerSetup, settings: LiveFile) -> Result<Runn
         tasks.spawn("metrics-export", metrics.start(Source { elections, peers, meters }, tasks.stop_token()));
     }
     Ok(Running { addr, serialize, groups, tasks })
+}
+
+#[cfg(test)]
+mod tests {
+    use config::ControllerConfig;
+
+    use super::*;
+
+    #[test]
+    fn the_election_timeout_can_only_be_raised() {
+        let config = ControllerConfig {
+            controller_d_leger_peers: Some("n0-127.0.0.1:9878".into()),
+            controller_d_leger_self_id: Some("n0".into()),
+            ..ControllerConfig::default()
+        };
+        for (configured, used) in [(3000, 3000), (300, 1000), (-1, 1000)] {
+            let jraft = JraftConfig { j_raft_election_timeout_ms: configured, ..JraftConfig::default() };
+            let options = raft_options(&Peers::read(&config, &jraft).unwrap(), &jraft, Client::new(None));
+            assert_eq!(options.times.election, Duration::from_millis(used));
+        }
+    }
 }

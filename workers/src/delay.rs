@@ -22,6 +22,24 @@ pub async fn async_point(_name: &'static str) {
     }
 }
 
+/// Marks a sync of a file. It waits for the milliseconds in the file that `FERROMQ_DISK_DELAY_FILE` names, which a test
+/// may replace at any time.
+#[doc(hidden)]
+#[inline(always)]
+pub fn disk_sync() {
+    #[cfg(feature = "failpoints")]
+    {
+        use std::sync::LazyLock;
+
+        static PATH: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("FERROMQ_DISK_DELAY_FILE").ok());
+        let delay = || std::fs::read_to_string(PATH.as_ref()?).ok()?.parse().ok().map(Duration::from_millis);
+        let start = std::time::Instant::now();
+        while delay().is_some_and(|delay| start.elapsed() < delay) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+}
+
 /// Returns the delay for this visit of a point.
 #[inline(always)]
 pub(crate) fn next(_name: &'static str) -> Option<Duration> {

@@ -6,15 +6,22 @@
 //!
 //! Members wait for different times, so that usually only one becomes a candidate. A member that has just started
 //! in a working group lets the others go first: it has not heard all brokers yet, and would have to wait for them.
+//!
+//! The engine requests votes only after it has saved its own, and waits for them no longer than the election timeout.
+//! On slow disks, others would become candidates meanwhile, and the votes would come too late. So a candidate requests
+//! the votes in advance, and the engine's requests find them saved. After an election without a winner it waits for that.
 
 use std::collections::BTreeSet;
 
 use openraft::ServerState;
+use openraft::raft::{VoteRequest, VoteResponse};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::members::request_status;
-use super::messages::Status;
+use super::messages::{Message, Status};
+use super::node::SUBMIT_LIMIT;
+use super::types::{Membership, Vote};
 use super::{Machine, Node};
 
 /// For how many election times after its start a member lets the others go first. They need two at most.
@@ -27,7 +34,11 @@ impl<M: Machine> Node<M> {
     }
 
     fn hears_leader(&self) -> bool {
-        self.is_leader() || self.0.heard.lock().elapsed() < self.0.times.election
+        let latency = &self.0.database.latency;
+        // A member that writes is following a leader, or is taking part in an election.
+        self.is_leader()
+            || latency.running().is_some()
+            || self.0.heard.lock().elapsed() < latency.extend(self.0.times.election)
     }
 
     /// Returns what others need to know before they join the group or want to be elected.
@@ -61,16 +72,62 @@ impl<M: Machine> Node<M> {
             };
             let heard = *node.heard.lock();
             let is_new = heard > started && started.elapsed() < node.times.election * NEW_FOR;
-            if is_new || tried.max(heard).elapsed() < patience {
+            if is_new || tried.max(heard).elapsed() < node.database.latency.extend(patience) {
                 pre_votes = JoinSet::new();
             } else if would_win.is_none() {
                 let node = self.clone();
                 pre_votes.spawn(async move { node.would_win().await });
             } else if would_win == Some(true) {
-                (tried, pre_votes) = (Instant::now(), JoinSet::new());
-                if node.raft.trigger().elect().await.is_err() {
-                    return;
-                }
+                pre_votes = JoinSet::new();
+                self.campaign().await;
+                tried = Instant::now();
+            }
+        }
+    }
+
+    /// Starts an election.
+    async fn campaign(&self) {
+        let saved_vote = || self.0.raft.metrics().borrow().vote;
+        let mut last_vote = saved_vote();
+        loop {
+            let next_vote = Vote::new(last_vote.leader_id.term + 1, self.0.links.me.number);
+            let advance_requests = self.request_votes_in_advance(next_vote);
+            if last_vote.committed {
+                // The first election does not wait, because it usually succeeds.
+                tokio::spawn(advance_requests);
+                break;
+            }
+            advance_requests.await;
+            match saved_vote() {
+                vote if vote == last_vote => break,
+                // Another candidate has won, or takes precedence.
+                vote if vote.committed || vote > next_vote => return,
+                // This member has voted for another candidate meanwhile, so the engine will use a later term.
+                vote => last_vote = vote,
+            }
+        }
+        // `Node::stopped` reports the end of the engine.
+        _ = self.0.raft.trigger().elect().await;
+    }
+
+    /// Sends the requests that the engine will send for `vote`, and waits until a majority has responded. The responses
+    /// elect nobody: the engine counts only the responses to its own requests.
+    fn request_votes_in_advance(&self, vote: Vote) -> impl Future<Output = ()> + use<M> {
+        let membership = self.0.raft.metrics().borrow().membership_config.membership().clone();
+        let last = self.0.raft.data_metrics().borrow().last_log;
+        let mut responses = JoinSet::new();
+        for (to, member) in self.other_members(&membership) {
+            let (links, request) = (self.0.links.clone(), Message::Vote(VoteRequest::new(vote, last)));
+            responses.spawn(async move {
+                links.call::<VoteResponse<u64>>(to, &member, &request, SUBMIT_LIMIT).await.ok().map(|_| to)
+            });
+        }
+        async move {
+            let mut responded = BTreeSet::from([vote.leader_id.node_id]);
+            while !is_majority(&membership, &responded)
+                && let Some(response) = responses.join_next().await
+            {
+                responded.extend(response.ok().flatten());
             }
         }
     }
@@ -84,11 +141,9 @@ impl<M: Machine> Node<M> {
             return false;
         }
         let last = self.0.raft.data_metrics().borrow().last_log;
-        let others = membership.nodes().filter(|(number, _)| **number != metrics.id);
-        let others = others.map(|(number, member)| (*number, self.0.links.locate(*number, member))).collect();
-        let mut responses = request_status(&self.0.links, others, self.0.times.election);
+        let mut responses = request_status(&self.0.links, self.other_members(membership), self.0.times.election);
         let mut agree = BTreeSet::from([metrics.id]);
-        while !configs.iter().all(|voters| voters.intersection(&agree).count() * 2 > voters.len()) {
+        while !is_majority(membership, &agree) {
             let Some(response) = responses.join_next().await else { return false };
             if let Ok(Some((voter, status))) = response
                 && status.votes
@@ -100,4 +155,8 @@ impl<M: Machine> Node<M> {
         }
         true
     }
+}
+
+fn is_majority(membership: &Membership, members: &BTreeSet<u64>) -> bool {
+    membership.get_joint_config().iter().all(|voters| voters.intersection(members).count() * 2 > voters.len())
 }

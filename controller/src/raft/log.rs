@@ -43,7 +43,8 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        self.0.save_vote(vote).map_err(|failure| StorageIOError::write_vote(AnyError::new(&failure)).into())
+        let saved = self.0.latency.measure(async { self.0.save_vote(vote) }).await;
+        saved.map_err(|failure| StorageIOError::write_vote(AnyError::new(&failure)).into())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
@@ -64,17 +65,17 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        self.0.append(entries).map_err(unwritable)?;
+        self.0.latency.measure(async { self.0.append(entries) }).await.map_err(unwritable)?;
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.0.truncate(log_id.index).map_err(unwritable)
+        self.0.latency.measure(async { self.0.truncate(log_id.index) }).await.map_err(unwritable)
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.0.purge(&log_id).await.map_err(unwritable)
+        self.0.latency.measure(self.0.purge(&log_id)).await.map_err(unwritable)
     }
 }
 

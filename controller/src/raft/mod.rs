@@ -8,6 +8,7 @@
 //! | `node.rs` | a member: its start, its end, and what it offers |
 //! | `members.rs` | how a group begins, and how members come and go |
 //! | `candidacy.rs` | when a member wants to be the leader |
+//! | `write_latency.rs` | how much longer a member waits for others while disks are slow |
 //! | `receive.rs` | answers to the messages of other members |
 //! | `member_keys.rs` | makes sure that a member has sent a message |
 //! | `network.rs`, `links.rs` | messages to other members |
@@ -32,6 +33,7 @@ mod node;
 mod receive;
 mod state;
 mod types;
+mod write_latency;
 
 #[cfg(test)]
 mod disk;
@@ -101,7 +103,7 @@ pub struct Times {
     /// Pause between two signs of life of the leader.
     pub heartbeat: Duration,
     /// A leader that is silent for so long is replaced, within twice this time. It is also the timeout of a response,
-    /// so it must exceed a round trip with an fsync.
+    /// so it must exceed a round trip. Slow disks extend it.
     pub election: Duration,
 }
 

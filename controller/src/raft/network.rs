@@ -56,8 +56,8 @@ impl Connection {
         }
     }
 
-    /// Whether a member knows a later candidacy of this member than this member does. The database of this member is
-    /// then an old copy.
+    /// Whether a member knows a later candidacy of this member than this member does. If that candidacy has won, the
+    /// database of this member is an old copy.
     fn is_forgotten(&self, its_vote: &Vote) -> bool {
         its_vote.leader_id.node_id == self.links.me.number
     }
@@ -72,6 +72,13 @@ impl RaftNetwork<Types> for Connection {
         let vote = rpc.vote;
         let answer = self.links.call(self.to, &self.member, &Message::Append(rpc), timeout(&option)).await;
         match answer.map_err(unreachable)? {
+            // This member has requested that vote in advance, and has then won its earlier election. It must resign, or
+            // the voter could never follow it. The engine resigns only for the vote of another member.
+            AppendEntriesResponse::HigherVote(higher)
+                if higher > vote && self.is_forgotten(&higher) && !higher.committed =>
+            {
+                Ok(AppendEntriesResponse::HigherVote(Vote::new(higher.leader_id.term, self.to)))
+            }
             AppendEntriesResponse::HigherVote(higher) if higher <= vote || self.is_forgotten(&higher) => {
                 Err(unreachable(CallFailed("it follows a vote that this member does not know".to_owned())))
             }

@@ -1,13 +1,16 @@
 //! A member of a group.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::error::{CheckIsLeaderError, ClientWriteError, Fatal, RaftError};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::{Config, Raft, RaftMetrics, ServerState, SnapshotPolicy, StorageHelper};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -15,6 +18,7 @@ use super::database::{Database, OpenError};
 use super::links::{CONNECT_TIMEOUT, Links, Transport};
 use super::log::Log;
 use super::member_keys::MemberKey;
+use super::messages::Message;
 use super::network::Network;
 use super::receive::Incoming;
 use super::state::{Applied, State};
@@ -22,7 +26,7 @@ use super::types::{Membership, Types, number, sorted_ids, voters};
 use super::{Failed, Machine, Member, Options, StartError, SubmitError, Times, check_members, members};
 
 /// Time for a command or a confirmation.
-const SUBMIT_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const SUBMIT_LIMIT: Duration = Duration::from_secs(5);
 /// The largest command. It has to reach the other members between two signs of life.
 const MAX_COMMAND: usize = 1 << 20;
 /// A snapshot is saved after so many entries, and as many are kept for members that are a little behind.
@@ -183,8 +187,21 @@ impl<M: Machine> Node<M> {
     /// # Errors
     /// The same as for [`Node::submit`].
     pub async fn confirm_leader(&self) -> Result<(), SubmitError> {
-        let confirmed = tokio::time::timeout(SUBMIT_LIMIT, self.0.raft.ensure_linearizable()).await;
-        match confirmed.map_err(|_| SubmitError::Timeout)? {
+        let Times { heartbeat, election } = self.0.times;
+        let confirm = async {
+            loop {
+                match self.0.raft.ensure_linearizable().await {
+                    // The engine's timeout is fixed, and the others may still be writing the last entry.
+                    Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_)))
+                        if self.is_leader() && self.0.database.latency.extend(election) > election * 2 =>
+                    {
+                        tokio::time::sleep(heartbeat).await;
+                    }
+                    result => return result,
+                }
+            }
+        };
+        match tokio::time::timeout(SUBMIT_LIMIT, confirm).await.map_err(|_| SubmitError::Timeout)? {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(
                 CheckIsLeaderError::ForwardToLeader(_) | CheckIsLeaderError::QuorumNotEnough(_),
@@ -267,10 +284,40 @@ impl<M: Machine> Node<M> {
     /// Sends the leader's heartbeats. The engine's own interval is also its timeout for responses, so one that is short
     /// enough for a fast failover would prevent all writes on a slow network.
     async fn send_heartbeats(&self) {
+        let mut in_flight = JoinSet::new();
         // The engine ignores this on a follower.
         while self.0.raft.trigger().heartbeat().await.is_ok() {
+            while in_flight.try_join_next().is_some() {}
+            // A write can need two syncs. A leader whose disk hangs for longer must be replaced.
+            if self.0.database.latency.running().is_some_and(|running| running < self.0.times.election * 2) {
+                self.send_heartbeats_for_engine(&mut in_flight);
+            }
             tokio::time::sleep(self.0.times.heartbeat).await;
         }
+    }
+
+    /// Sends the heartbeats of a leader whose engine waits for its disk. They name no entry, so they are valid for any
+    /// log, and members of every release accept them.
+    fn send_heartbeats_for_engine(&self, in_flight: &mut JoinSet<()>) {
+        let metrics = self.0.raft.metrics().borrow().clone();
+        let vote = metrics.vote;
+        if !vote.committed || vote.leader_id.node_id != metrics.id {
+            return;
+        }
+        for (to, member) in self.other_members(metrics.membership_config.membership()) {
+            let (links, timeout) = (self.0.links.clone(), self.0.times.election);
+            let request = AppendEntriesRequest { vote, prev_log_id: None, leader_commit: None, entries: Vec::new() };
+            in_flight.spawn(async move {
+                // The engine learns of a newer leader from its own next message.
+                _ = links.call::<AppendEntriesResponse<u64>>(to, &member, &Message::Append(request), timeout).await;
+            });
+        }
+    }
+
+    /// Returns the other members of `membership` by number, with the addresses at which they are reached.
+    pub(super) fn other_members(&self, membership: &Membership) -> BTreeMap<u64, Member> {
+        let others = membership.nodes().filter(|(number, _)| **number != self.0.links.me.number);
+        others.map(|(number, member)| (*number, self.0.links.locate(*number, member))).collect()
     }
 
     /// Follows the engine: publishes the leader, and completes a change of the members that an earlier one began.
@@ -286,7 +333,8 @@ impl<M: Machine> Node<M> {
     }
 
     fn follow_leader(&self) {
-        let leader = leader(&self.0.raft.metrics().borrow(), self.0.times.election * 2);
+        let timeout = self.0.database.latency.extend(self.0.times.election * 2);
+        let leader = leader(&self.0.raft.metrics().borrow(), timeout);
         let leader = leader.map(|(number, member)| self.0.links.locate(number, &member));
         self.0.leader.send_if_modified(|known| {
             let changed = *known != leader;

@@ -30,6 +30,7 @@ use tokio::sync::watch;
 
 use super::codec::{self, Malformed, Reader};
 use super::types::{Entry, LogId, SnapshotMeta, Vote, end};
+use super::write_latency::WriteLatency;
 
 pub use open::OpenError;
 
@@ -72,6 +73,8 @@ pub(crate) struct Database {
     /// The newest committed position, which the next write saves.
     committed: Mutex<Option<LogId>>,
     snapshots: watch::Sender<Snapshots>,
+    /// The times of the writes that block the engine.
+    pub(crate) latency: WriteLatency,
 }
 
 /// How far snapshots reach, as ends of the log.
@@ -104,6 +107,7 @@ impl Database {
             let redb = self.redb.read();
             let txn = redb.as_ref().ok_or(Failure::Closed)?.begin_write()?;
             let written = write(&txn)?;
+            workers::delay::disk_sync();
             txn.commit()?;
             Ok(written)
         })

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use config::replace::{create_dir, sync_dir};
 use config::setup::{check_directory, check_file};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use redb::backends::InMemoryBackend;
 use redb::{Builder, DatabaseError, StorageBackend};
 use thiserror::Error;
@@ -80,7 +80,8 @@ impl Database {
             error => OpenError::Io(std::io::Error::other(error)),
         })?;
         let snapshots = watch::Sender::new(Snapshots::default());
-        let database = Database { redb: RwLock::new(Some(redb)), committed: Mutex::default(), snapshots };
+        let (committed, latency) = Default::default();
+        let database = Database { redb: RwLock::new(Some(redb)), committed, snapshots, latency };
         let owner = database.claim(group, member).map_err(|failure| OpenError::Damaged(failure.to_string()))?;
         match owner {
             None => Ok(database),

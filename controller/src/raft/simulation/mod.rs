@@ -4,6 +4,7 @@
 //! `RAFT_SEED=17` repeats one run of every test, `RAFT_RUNS=1000` takes the seeds below 1000.
 
 mod members;
+mod slow_disks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -160,7 +160,8 @@ impl Server {
         self.inject(CLOCK_OFFSET_VARIABLE, millis);
     }
 
-    /// Delays each sync of a broker's store. It applies like [`Server::set_clock_offset`], and to syncs that are waiting.
+    /// Delays each sync of a broker's or a controller's store. It applies like [`Server::set_clock_offset`], and to
+    /// syncs that are waiting.
     pub fn set_disk_delay(&mut self, delay: Duration) {
         self.inject(DISK_DELAY_VARIABLE, delay.as_millis());
     }
