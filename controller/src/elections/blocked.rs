@@ -11,6 +11,7 @@ use crate::groups::{Group, Groups, LogStatus};
 const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Replicas need some seconds to connect, after an election and after their own startup.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_ISOLATION_TIMEOUT: Duration = Duration::from_secs(160);
 /// The time between two attempts for one master.
 const BACKOFF: Duration = Duration::from_secs(30);
 const MAX_STALL_BACKOFF: Duration = Duration::from_secs(32 * 60);
@@ -30,6 +31,22 @@ pub(super) struct Deadlines {
     masters: BTreeMap<(String, i32), Instant>,
     /// The last election for a stalled disk in each group, and the backoff after it. An overload stalls each new master.
     stalls: BTreeMap<String, (Instant, Duration)>,
+    /// The last election for missing replicas in each group.
+    isolations: BTreeMap<String, Isolation>,
+}
+
+/// A master was replaced because its replicas had not joined it within `timeout`.
+struct Isolation {
+    master_epoch: i32,
+    replaced_at: Instant,
+    timeout: Duration,
+}
+
+impl Isolation {
+    /// Returns the timeout of a master. Slow disks delay the replicas of each successor too, so it gets twice as long.
+    fn timeout_for(&self, master_epoch: i32) -> Duration {
+        if master_epoch == self.master_epoch { self.timeout } else { MAX_ISOLATION_TIMEOUT.min(self.timeout * 2) }
+    }
 }
 
 impl Deadlines {
@@ -37,10 +54,20 @@ impl Deadlines {
     fn due(&mut self, mut possible: Vec<Replacement>, now: Instant) -> Vec<Replacement> {
         let known = std::mem::take(&mut self.masters);
         self.stalls.retain(|_, (elected_at, backoff)| now - *elected_at < *backoff * 2);
+        self.isolations.retain(|_, last| now - last.replaced_at < MAX_ISOLATION_TIMEOUT * 2);
         possible.retain(|Replacement { broker_name, master_epoch, block, .. }| {
             let key = (broker_name.clone(), *master_epoch);
-            let timeout = if let WriteBlock::TooFewReplicas { .. } = block { ISOLATION_TIMEOUT } else { DISK_TIMEOUT };
+            let is_isolated = matches!(block, WriteBlock::TooFewReplicas { .. });
+            let timeout = match self.isolations.get(broker_name) {
+                _ if !is_isolated => DISK_TIMEOUT,
+                Some(last) => last.timeout_for(*master_epoch),
+                None => ISOLATION_TIMEOUT,
+            };
             let mut deadline = known.get(&key).copied().unwrap_or(now + timeout);
+            if is_isolated && deadline <= now {
+                let isolation = Isolation { master_epoch: *master_epoch, replaced_at: now, timeout };
+                self.isolations.insert(broker_name.clone(), isolation);
+            }
             if let WriteBlock::DiskStalled { .. } = block {
                 let last = self.stalls.get(broker_name);
                 deadline = last.map_or(deadline, |(elected_at, backoff)| deadline.max(*elected_at + *backoff));
@@ -134,7 +161,13 @@ mod tests {
             (99, Some(1), false),
             (100, Some(1), true),
             (130, Some(2), false),
-            (140, Some(2), true),
+            (149, Some(2), false),
+            (150, Some(2), true),
+            (151, Some(3), false),
+            (190, Some(3), false),
+            (191, Some(3), true),
+            (1000, Some(4), false),
+            (1010, Some(4), true),
         ] {
             let possible =
                 epoch.map(|master_epoch| Replacement { broker_name: "a".into(), master_epoch, block, successor: 2 });
