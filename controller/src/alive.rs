@@ -110,9 +110,13 @@ impl Last {
         now.saturating_duration_since(self.at) > self.timeout / 2
     }
 
+    fn is_certainly_alive(&self, now: Instant) -> bool {
+        self.link.is_some() && !self.is_silent(now)
+    }
+
     /// Whether the broker is certainly alive, and not the one at `address`.
     fn keeps_out(&self, address: &str, now: Instant) -> bool {
-        self.link.is_some() && !self.is_silent(now) && self.address != address
+        self.is_certainly_alive(now) && self.address != address
     }
 }
 
@@ -192,6 +196,13 @@ impl Heartbeats {
         let table = self.table.lock();
         let last = table.last.get(broker_name).and_then(|brokers| brokers.get(&id));
         last.is_some_and(|last| last.keeps_out(address, now))
+    }
+
+    /// Returns the id of another broker of the group that is alive at `address`.
+    pub(crate) fn other_id_at(&self, broker_name: &str, id: i64, address: &str, now: Instant) -> Option<i64> {
+        let table = self.table.lock();
+        let mut others = table.last.get(broker_name)?.iter().filter(|(other, _)| **other != id);
+        others.find(|(_, last)| last.address == address && last.is_certainly_alive(now)).map(|(other, _)| *other)
     }
 
     /// Notes that a broker has started. If its whole group was dead, the others get time to start as well: each may

@@ -190,6 +190,27 @@ async fn a_broker_in_sync_becomes_the_master_when_the_master_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_address_gets_another_id_only_when_its_broker_is_gone() {
+    let controllers = Controllers::start(1).await;
+    for closes_connection in [true, false] {
+        let mut old = Broker::new().await;
+        old.join(&controllers).await;
+        let mut new = Broker::with_address_of(&old).await;
+        let id = new.next_id(&controllers).await;
+        assert_eq!(new.apply(&controllers, id).await, 0);
+        assert_eq!(new.register(&controllers).await, ResponseCode::CONTROLLER_INVALID_REQUEST.0);
+        assert_eq!(old.register(&controllers).await, 0, "a broker keeps its own address");
+        if closes_connection {
+            old.die().await
+        } else {
+            old.freeze(&controllers).await
+        }
+        eventually(async || new.register(&controllers).await == 0).await;
+    }
+    controllers.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_an_administrator_chooses_the_master() {
     let controllers = Controllers::with(1, &[("adminAddresses", "10.0.0.1")]).await;
     let election = |designate| {

@@ -48,6 +48,21 @@ impl Handler for Register {
                 );
                 return Err(Reply::error(ResponseCode::CONTROLLER_INVALID_REQUEST, remark));
             }
+            // Name servers keep one id for each address, so the two brokers would remove each other from the routes.
+            if let Some(other) = elections.heartbeats.other_id_at(&broker_name, id, &address, Instant::now()) {
+                tracing::warn!(
+                    broker_name,
+                    id,
+                    other,
+                    address,
+                    "a broker was rejected, because another has its address"
+                );
+                let remark = format!(
+                    "The broker {broker_name} with the id {id} cannot have the address {address}, because the broker \
+                     with the id {other} is alive there. Give each broker its own brokerIP1 or listenPort"
+                );
+                return Err(Reply::error(ResponseCode::CONTROLLER_INVALID_REQUEST, remark));
+            }
             let command = RegisterBroker { broker_name: broker_name.clone(), id, address, alive };
             elections.groups.peek(|groups| {
                 if let Some(group) = groups.get(&broker_name) {

@@ -170,6 +170,13 @@ impl Broker {
         copy
     }
 
+    /// Starts a broker that has no id yet, and reports the address of another one.
+    pub async fn with_address_of(other: &Broker) -> Broker {
+        let mut broker = Broker::new().await;
+        broker.address.clone_from(&other.address);
+        broker
+    }
+
     async fn ask(&self, controllers: &Controllers, command: Command) -> Command {
         let command = command.field("brokerName", NAME);
         let asked = async {
