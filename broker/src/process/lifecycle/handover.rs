@@ -80,6 +80,13 @@ impl Handover {
     pub(super) async fn retire(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
         let role = &self.parts.identity.role;
+        // The others can go on without this broker only after a decision of the controllers. It serves until they can
+        // make one, or every send would wait for their election.
+        let is_needed =
+            if role.is_slave() { self.link.is_in_sync() } else { self.controller_mode.connected_in_sync() > 1 };
+        if is_needed && timeout(ELECTION_TIMEOUT, self.link.await_leader()).await.is_err() {
+            tracing::warn!(timeout = ?ELECTION_TIMEOUT, "this broker stops although the controllers have no leader");
+        }
         if !role.is_slave() {
             let has_candidate = self.controller_mode.connected_in_sync() > 1;
             if !has_candidate || self.link.mastership(role.epoch()).await == Mastership::Unknown {

@@ -1,5 +1,6 @@
 //! The controllers (`controllerAddr`) and their leader. Only the leader decides about groups.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,6 +19,10 @@ use crate::cluster::namesrv_link::resolve;
 
 /// The timeout of a request. An election takes up to four round trips, and so does a first request with TLS.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
+/// After this time without a response, a request looks whether the controllers have another leader.
+const SEARCH_DELAY: Duration = Duration::from_millis(500);
+/// The pause between two questions for the leader while the controllers may be electing one.
+pub(super) const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why there is no answer.
 #[derive(Debug, Error)]
@@ -25,12 +30,22 @@ pub enum AskError {
     /// No controller names a leader.
     #[error("no controller of {0} knows a leader")]
     NoLeader(String),
+    /// Too few controllers respond for an election.
+    #[error("most controllers of {0} do not respond: {1}")]
+    NoQuorum(String, ClientError),
     /// The leader does not answer.
     #[error(transparent)]
     Client(#[from] ClientError),
     /// There was an election among the controllers.
     #[error("{0} is not the leader of the controllers any more")]
     NotLeader(String),
+}
+
+impl AskError {
+    /// Whether an election among the controllers may end the failure.
+    pub(super) fn may_end_soon(&self) -> bool {
+        !matches!(self, AskError::NoQuorum(..))
+    }
 }
 
 /// See the module documentation.
@@ -71,7 +86,23 @@ impl Controllers {
         if command.code == RequestCode::CONTROLLER_APPLY_BROKER_ID.0 {
             self.yield_to_running_brokers().await;
         }
-        let answer = match self.client.call(&leader, command, TIMEOUT).await {
+        self.call(&self.client, leader, command).await
+    }
+
+    /// Sends a request to `leader` on the connection of `client`, and waits only as long as that controller leads.
+    ///
+    /// # Errors
+    /// As for [`Controllers::ask`].
+    pub(super) async fn call(&self, client: &Client, leader: String, command: Command) -> Result<Command, AskError> {
+        let answer = tokio::select! {
+            biased;
+            answer = client.call(&leader, command, TIMEOUT) => answer,
+            successor = self.find_successor(&leader) => {
+                self.set_leader(successor);
+                return Err(AskError::NotLeader(leader));
+            }
+        };
+        let answer = match answer {
             Ok(answer) if answer.code == ResponseCode::CONTROLLER_NOT_LEADER.0 => Err(AskError::NotLeader(leader)),
             answer => answer.map_err(AskError::from),
         };
@@ -79,6 +110,17 @@ impl Controllers {
             self.forget_leader();
         }
         answer
+    }
+
+    /// Returns when the controllers have another leader than `leader`.
+    async fn find_successor(&self, leader: &str) -> String {
+        tokio::time::sleep(SEARCH_DELAY).await;
+        loop {
+            match self.find_leader().await {
+                Ok(found) if found != leader => return found,
+                _ => tokio::time::sleep(SEARCH_INTERVAL).await,
+            }
+        }
     }
 
     /// Controllers that are back after an outage may have lost their data. They must hear the running brokers of the
@@ -112,47 +154,65 @@ impl Controllers {
             return Ok(leader);
         }
         let leader = self.find_leader().await.inspect_err(|_| self.had_outage.store(true, Ordering::Relaxed))?;
+        self.set_leader(leader.clone());
+        Ok(leader)
+    }
+
+    fn set_leader(&self, leader: String) {
         let before = self.leader.lock().replace((leader.clone(), Instant::now()));
         if before.is_none_or(|(before, _)| before != leader) {
             tracing::info!(leader, "found the leader of the controllers");
         }
-        Ok(leader)
     }
 
     /// Asks all controllers at once (1005). The answer of a controller that leads counts first: the others may still
-    /// name an earlier leader.
+    /// name an earlier leader. While one is silent the others are asked again, because they may be replacing it.
     async fn find_leader(&self) -> Result<String, AskError> {
         self.look_up().await;
         let all = self.listed();
-        let mut asked = JoinSet::new();
-        for addr in all.clone() {
+        let ask = |addr: String, pause: Option<Duration>| {
             let client = self.client.clone();
-            let command = Command::request(RequestCode::CONTROLLER_GET_METADATA_INFO);
-            asked.spawn(async move { client.call(&addr, command, TIMEOUT).await });
-        }
-        let (mut named, mut failed) = (None, None);
-        while let Some(answer) = asked.join_next().await {
+            async move {
+                if let Some(pause) = pause {
+                    tokio::time::sleep(pause).await;
+                }
+                let command = Command::request(RequestCode::CONTROLLER_GET_METADATA_INFO);
+                let answer = client.call(&addr, command, TIMEOUT).await;
+                (addr, answer)
+            }
+        };
+        let mut silent: BTreeSet<String> = all.iter().cloned().collect();
+        let count = silent.len();
+        let mut asked: JoinSet<_> = silent.iter().map(|addr| ask(addr.clone(), None)).collect();
+        let (mut named, mut failed) = (None, BTreeMap::new());
+        while !silent.is_empty()
+            && let Some(result) = asked.join_next().await
+        {
+            let Ok((addr, answer)) = result else { break };
+            silent.remove(&addr);
             let answer = match answer {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(error)) => {
-                    failed = Some(error);
+                Ok(answer) => answer,
+                Err(error) => {
+                    failed.insert(addr, error);
                     continue;
                 }
-                Err(_) => continue,
             };
-            let Some(leader) = answer.get("controllerLeaderAddress").filter(|leader| !leader.is_empty()) else {
-                continue;
-            };
-            if answer.get("isLeader") == Some("true") {
-                return Ok(leader.to_owned());
+            if let Some(leader) = answer.get("controllerLeaderAddress").filter(|leader| !leader.is_empty()) {
+                if answer.get("isLeader") == Some("true") {
+                    return Ok(leader.to_owned());
+                }
+                named = Some(leader.to_owned());
             }
-            named = Some(leader.to_owned());
+            asked.spawn(ask(addr, Some(SEARCH_INTERVAL)));
         }
-        match (named, failed) {
-            (Some(leader), _) => Ok(leader),
-            (None, Some(error)) if all.len() == 1 => Err(error.into()),
-            _ => Err(AskError::NoLeader(all.join(";"))),
+        if let Some(leader) = named.filter(|leader| !failed.contains_key(leader)) {
+            return Ok(leader);
         }
+        let has_quorum = failed.len() * 2 <= count;
+        Err(match failed.into_values().next().filter(|_| !has_quorum) {
+            Some(error) => AskError::NoQuorum(all.join(";"), error),
+            None => AskError::NoLeader(all.join(";")),
+        })
     }
 
     async fn look_up(&self) {

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use remoting::Command;
 use remoting::header::{DEAD_REPLICAS, HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REPLICAS, HANDOVER_REQUESTED};
 
+use super::controllers::SEARCH_INTERVAL;
 use super::registration::{Answer, Stage};
 use super::{ControllerLink, StepError, requests};
 
@@ -75,11 +76,22 @@ impl ControllerLink {
         }
     }
 
+    /// Waits while the controllers replace their leader. Returns when a leader has confirmed a read with a majority, or
+    /// when no election can help.
+    pub(crate) async fn await_leader(&self) {
+        let request = || requests::request(&self.parts.identity, &Stage::Member(0));
+        while self.controller_outage().is_none()
+            && self.controllers.ask(request()).await.is_err_and(|error| error.may_end_soon())
+        {
+            tokio::time::sleep(SEARCH_INTERVAL).await;
+        }
+    }
+
     /// Sends a heartbeat to the leader now. A leader that has just started learns only from an open connection that
     /// this broker retires.
     pub(crate) async fn announce(&self) {
-        if let (Some(id), Ok(leader)) = (self.heartbeats.id(), self.controllers.leader().await)
-            && let Err(error) = self.heartbeats.call(&leader, self.heartbeat(id)).await
+        if let Some(id) = self.heartbeats.id()
+            && let Err(error) = self.call_heartbeat(id).await
         {
             tracing::warn!(%error, "the last heartbeat before the handover failed");
         }

@@ -47,15 +47,6 @@ impl Heartbeats {
         }
     }
 
-    /// Sends a heartbeat to the leader and waits until it is handled.
-    ///
-    /// # Errors
-    /// The leader does not answer.
-    pub(super) async fn call(&self, leader: &str, heartbeat: Command) -> Result<(), AskError> {
-        self.client.call(leader, heartbeat, TIMEOUT).await?;
-        Ok(())
-    }
-
     /// The controllers see at once that the broker is gone.
     pub(super) fn stop(&self) {
         *self.id.lock() = None;
@@ -114,6 +105,15 @@ impl ControllerLink {
             heartbeat = heartbeat.field(REQUIRED_REPLICAS, config.min_in_sync_replicas);
         }
         heartbeat.field(LOG_COMPLETE, is_complete)
+    }
+
+    /// Sends a heartbeat to the leader and waits until it is handled.
+    ///
+    /// # Errors
+    /// The leader does not answer.
+    pub(super) async fn call_heartbeat(&self, id: i64) -> Result<(), AskError> {
+        let leader = self.controllers.leader().await?;
+        self.controllers.call(&self.heartbeats.client, leader, self.heartbeat(id)).await.map(drop)
     }
 
     /// The response to GET_REPLICA_STATE; `None` unless this broker sends heartbeats.

@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use workers::Tasks;
 
-use controllers::{AskError, Controllers};
+use controllers::{AskError, Controllers, SEARCH_INTERVAL};
 pub(crate) use handover::Mastership;
 use heartbeats::Heartbeats;
 pub use identity_files::IdentityError;
@@ -112,6 +112,11 @@ enum StepError {
          copy, remove its files brokerIdentity*, and restart both"
     )]
     SameId(String),
+    #[error(
+        "the master with the id {master} has the address of this broker with the id {own}. If the master runs, give \
+         this broker its own brokerIP1 or listenPort"
+    )]
+    SameAddress { master: i64, own: i64 },
     #[error("the store takes no messages ({0}), so another replica has to become the master. See the errors above")]
     StoreFailed(&'static str),
     #[error("the group has no master yet: the controllers wait for an electable replica")]
@@ -121,6 +126,17 @@ enum StepError {
          group is restored; see docs/failover.md"
     )]
     GroupExists(String),
+}
+
+impl StepError {
+    /// Returns the pause before the next attempt. It is short while the controllers change their leader, because sends
+    /// may wait for the request.
+    fn retry_pause(&self) -> Duration {
+        match self {
+            StepError::Ask(error) if error.may_end_soon() => SEARCH_INTERVAL,
+            _ => RETRY,
+        }
+    }
 }
 
 impl ControllerLink {
@@ -179,12 +195,14 @@ impl ControllerLink {
             let pause = match self.step(&mut stage, &mut epoch).await {
                 Ok(pause) => {
                     last.clear();
-                    pause
+                    // The lease has run since the request, and a change of the role takes seconds on a slow disk.
+                    pause.saturating_sub(asked.elapsed())
                 }
                 Err(error) => {
                     if matches!(error, StepError::Ask(_)) {
                         self.note_failure(asked);
                     }
+                    let pause = error.retry_pause();
                     let error = error.to_string();
                     if error == last {
                         tracing::debug!(?stage, error, "the request to the controllers still fails");
@@ -192,7 +210,7 @@ impl ControllerLink {
                         tracing::warn!(?stage, error, "a request to the controllers has failed, trying again");
                         last = error;
                     }
-                    RETRY
+                    pause
                 }
             };
             tokio::select! {
@@ -222,7 +240,7 @@ impl ControllerLink {
             }
             // Only living brokers are elected.
             self.heartbeats.start(*id);
-            self.heartbeats.call(&self.controllers.leader().await?, self.heartbeat(*id)).await?;
+            self.call_heartbeat(*id).await?;
         }
         let mut request = requests::request(who, stage);
         if let Stage::Joining(_) = stage {
@@ -289,6 +307,12 @@ impl ControllerLink {
     /// Takes the role that follows from the state of the group. False: the controller has to elect again.
     async fn take_role(&self, id: i64, group: &Group, epoch: &mut Option<i32>) -> Result<bool, StepError> {
         let parts = &self.parts;
+        // Not all controllers reject this. The name servers would replace the master with this broker.
+        if let Some(master) = group.master.as_ref().filter(|it| it.id != id && it.addr == parts.identity.addr)
+            && epoch.is_none()
+        {
+            return Err(StepError::SameAddress { master: master.id, own: id });
+        }
         let is_master = !parts.identity.role.is_slave();
         let master = parts.role_switch.master();
         let current = Current {
@@ -360,7 +384,7 @@ impl ControllerLink {
                     tracing::warn!(%error, "the controllers do not confirm the replicas in sync, trying again");
                 }
                 // The first proposal after an election does not wait.
-                let _ = tokio::time::timeout(RETRY, wanted.changed()).await;
+                let _ = tokio::time::timeout(error.retry_pause(), wanted.changed()).await;
             }
         }
     }
@@ -398,7 +422,7 @@ impl ControllerLink {
                 Ok(living) => claims.answer(living),
                 Err(error) => {
                     tracing::debug!(%error, "the controllers do not report the brokers of the group, trying again");
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(error.retry_pause()).await;
                     claims.ask();
                 }
             }
