@@ -20,8 +20,8 @@ impl AckDelay {
         let (max_delay, window) = (max_lag / 40, max_lag / 3);
         let delay = self.probe.map_or(0, |(_, since)| now.saturating_sub(since));
         self.is_late = delay >= max_delay;
-        // A single pause does not make a replica slow.
-        if self.is_late && self.series > 0 && self.series + delay >= window {
+        // The running delay counts too, because a replica that has vanished acknowledges nothing.
+        if self.is_late && self.series + delay >= window {
             self.slow_until = now + window;
         }
         if self.probe.take_if(|(offset, _)| position >= *offset).is_some() {

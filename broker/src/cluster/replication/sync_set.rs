@@ -430,6 +430,21 @@ mod tests {
     }
 
     #[test]
+    fn a_silent_replica_leaves_after_five_seconds_if_enough_others_remain() {
+        for (min_in_sync, now, expected) in [(2, 4999, None), (2, 5000, Some(vec![1, 2])), (3, 5000, None)] {
+            let mut replicas = master_of(&[1, 2, 3]);
+            replicas.set_policy(Policy { all_ack: true, min_in_sync });
+            for (id, position) in [(2, 1001), (3, 1000)] {
+                replicas.joined(id, from(1), 0);
+                replicas.reported(id, from(1), position, 1001, 0);
+            }
+            replicas.settle(1001, 0, LAG);
+            replicas.settle(1001, now, LAG);
+            assert_eq!((proposed(&replicas), replicas.confirm_offset()), (expected, 1000), "{min_in_sync} {now}");
+        }
+    }
+
+    #[test]
     fn a_distant_replica_joins_and_stays_under_a_continuous_load() {
         // The log grows by one byte in each millisecond, and each report is `lag` milliseconds old.
         for (before, lag, after) in [
