@@ -118,7 +118,7 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     match flags.command {
-        None => runtime.block_on(serve(setup, output)),
+        None => workers::serve_until_exit(runtime, serve(setup, output)),
         Some(task) => {
             let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
             let serialize = SerializeType::from_env()?;

@@ -54,7 +54,7 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(serve(setup, output))
+    workers::serve_until_exit(runtime, serve(setup, output))
 }
 
 /// Reads the configuration file and logs the warnings.

@@ -83,7 +83,8 @@ fn run(mut flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
         });
     }
     let setup = loaded.map(complete)?;
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(serve(&setup, output))
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    workers::serve_until_exit(runtime, serve(&setup, output))
 }
 
 async fn serve(setup: &ProxySetup, output: &Lines) -> Result<(), Box<dyn Error>> {

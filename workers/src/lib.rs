@@ -7,6 +7,7 @@
 pub mod clock;
 mod control;
 pub mod delay;
+mod exit;
 pub mod inline;
 mod job;
 #[cfg(feature = "failpoints")]
@@ -17,6 +18,8 @@ mod tasks;
 mod tests;
 mod worker;
 
+#[doc(hidden)]
+pub use exit::serve_until_exit;
 pub use job::{Job, NextRun, Now, Periodic};
 pub use supervision::{panic_counts, panicked_jobs, supervise, supervised};
 pub use tasks::Tasks;

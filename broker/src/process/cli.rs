@@ -88,7 +88,7 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
         output.print(setup.print(true));
         return Ok(());
     }
-    program::runtime()?.block_on(serve(with_flags(setup, proxy.as_ref(), args), proxy, output))
+    workers::serve_until_exit(program::runtime()?, serve(with_flags(setup, proxy.as_ref(), args), proxy, output))
 }
 
 /// Reads the configuration files and logs the warnings.
