@@ -28,6 +28,7 @@ mod locks;
 mod member_changes;
 mod messages;
 mod operating;
+mod pauses;
 mod peers;
 mod pops;
 mod progress;

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use controller::admin::Admin;
-use test_cluster::{BROKER_NAME, CLUSTER_NAME, Cluster, Fault};
-use test_support::http_get;
+use remoting::RequestCode;
+use test_cluster::responses::json;
+use test_cluster::{BROKER_NAME, CLUSTER_NAME, Cluster, Fault, requests};
+use test_support::{eventually, http_get};
 
 use crate::backup::{back_up, restore};
 
@@ -81,6 +83,61 @@ async fn a_replica_is_ready_once_it_is_in_sync_and_its_new_id_replaces_the_old_o
 }
 
 /// As a supervisor does it that starts the next broker when the previous one is ready.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_with_the_masters_address_stays_out_until_it_has_its_own() {
+    let mut cluster = start().await;
+    let master = cluster.master().await;
+    let (copy, port) = (cluster.others(master)[0], cluster.addr(master).port());
+    cluster.broker(copy).kill();
+    cluster.broker(copy).wipe();
+    // Its machine has another IP address, but its file has the master's `brokerIP1` and port.
+    cluster.broker(copy).set_keys(&format!("bindAddress=127.0.0.2\nlistenPort={port}"));
+    cluster.broker(copy).spawn();
+    wait_for_log(&cluster, copy, &format!("cannot have the address {}", cluster.addr(master))).await;
+    let has_lost_its_id = async || (!ids(&cluster).await.contains_key(&4)).then_some(());
+    cluster.wait("the removal of the unused id", has_lost_its_id).await;
+    assert_eq!(cluster.current_master().await, Some(master));
+    cluster.client(master).send(TOPIC, 0, "", "second").await;
+
+    cluster.broker(copy).kill();
+    let own_port = cluster.addr(copy).port();
+    cluster.broker(copy).set_keys(&format!("bindAddress=127.0.0.1\nlistenPort={own_port}"));
+    cluster.recover(copy).await;
+    assert_eq!(cluster.master().await, master);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_master_joins_at_its_old_address() {
+    let mut cluster = start().await;
+    let old = cluster.master().await;
+    cluster.broker(old).kill();
+    cluster.broker(old).wipe();
+    cluster.recover(old).await;
+    assert_ne!(cluster.master().await, old);
+    assert_eq!(cluster.master_client().await.bodies(TOPIC, 0).await, ["first"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_signal_stops_a_master_whose_deletion_waits_for_the_replicas() {
+    let mut cluster = start().await;
+    let master = cluster.master().await;
+    let (client, watcher) = (cluster.client(master), cluster.client(master));
+    cluster.others(master).into_iter().for_each(|replica| cluster.broker(replica).freeze());
+    let log_end = async || {
+        let status = watcher.ok(requests::request(RequestCode::GET_BROKER_RUNTIME_INFO, &[])).await;
+        json(&status)["table"]["commitLogMaxOffset"].clone()
+    };
+    let before = log_end().await;
+    let deletion = tokio::spawn(async move { client.try_call(requests::delete_topic(TOPIC)).await });
+    wait_for_log(&cluster, master, "an administrator deletes a topic").await;
+    eventually(async || log_end().await != before).await;
+    cluster.broker(master).terminate();
+    wait_for_log(&cluster, master, "stopping").await;
+    // The fixture fails the test if the broker has logged a panic.
+    cluster.broker(master).stop().await;
+    assert!(!deletion.await.unwrap().is_ok_and(|response| response.code == 0));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_group_restarts_in_order_of_readiness() {
     let mut cluster = start().await;
