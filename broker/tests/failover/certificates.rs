@@ -20,11 +20,23 @@ fn issue(dir: &Path, days: u32, usage: &str) {
     shell(dir, &format!("echo extendedKeyUsage={usage} > usage; {request} | {signing}"));
 }
 
+/// Issues a certificate that has been valid for years. Only `openssl ca` can choose the start in OpenSSL 3.0.
+fn issue_old(dir: &Path, days_left: u32) {
+    let settings = "[own]\ndatabase=index\nrand_serial=yes\nnew_certs_dir=.\ndefault_md=sha256\npolicy=names\n\
+                    [names]\ncommonName=supplied\n";
+    for (name, text) in [("ca.cnf", settings), ("index", ""), ("usage", "extendedKeyUsage=serverAuth,clientAuth")] {
+        std::fs::write(dir.join(name), text).unwrap();
+    }
+    shell(dir, &format!("openssl req {NEW_KEY} -subj /CN=mq -keyout tls.key -out request"));
+    let signing = "openssl ca -batch -notext -config ca.cnf -name own -cert ca.crt -keyfile ca.key -extfile usage";
+    shell(dir, &format!("{signing} -startdate 200101000000Z -days {days_left} -in request -out tls.crt"));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn one_key_secures_the_servers_and_each_one_reports_its_expiry() {
     let dir = tempfile::tempdir().unwrap();
     shell(dir.path(), &format!("openssl req -x509 {NEW_KEY} -days 400 -subj /CN=ca -keyout ca.key -out ca.crt"));
-    issue(dir.path(), 10, "serverAuth,clientAuth");
+    issue_old(dir.path(), 10);
     // The clients of this test have no TLS.
     let keys = format!("tls.directory={}\ntls.server.mode=permissive", dir.path().display());
     let builder = Cluster::replica_group().keys(&keys).key("metricsExporterType", "PROM");
@@ -47,8 +59,10 @@ async fn one_key_secures_the_servers_and_each_one_reports_its_expiry() {
     let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
     let days = series.map(|line| ((line.rsplit(' ').next().unwrap().parse::<f64>().unwrap() - now) / 86_400.0).round());
     assert_eq!(days.collect::<Vec<_>>(), [400.0, 10.0]);
+    assert!(metrics.lines().any(|it| it.starts_with("ferromq_certificate_start_time") && it.ends_with(" 1577836800")));
 
-    issue(dir.path(), 100, "serverAuth,clientAuth");
+    // A new certificate causes no finding, however short its lifetime is.
+    issue(dir.path(), 7, "serverAuth,clientAuth");
     cluster.wait("the reload", async || (count("certificate-expiry").await == 0).then_some(())).await;
     let master = cluster.fail_over(Fault::Kill).await.new;
     cluster.client(master).send("T", 0, "", "with the new certificate").await;
