@@ -49,7 +49,7 @@ fn start(setups: Setups, topics: &[StartupTopic], output: &Lines) -> Result<(), 
     // These checks come before the name server uses the store's directory.
     setups.broker.check_supported()?;
     store::check::directories(&setups.broker.store).map_err(broker::StartError::from)?;
-    program::runtime()?.block_on(serve(setups, topics, output))
+    workers::serve_until_exit(program::runtime()?, serve(setups, topics, output))
 }
 
 async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> Result<(), Box<dyn Error>> {

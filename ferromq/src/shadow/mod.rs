@@ -114,7 +114,7 @@ fn run(mut flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     }
     let setups = file.save()?;
     if flags.supervised {
-        program::runtime()?.block_on(serve_broker(setups))
+        workers::serve_until_exit(program::runtime()?, serve_broker(setups))
     } else {
         crate::start(setups, &[], output)
     }
