@@ -224,9 +224,9 @@ pub(crate) fn tell(_: Event<'_>) {}
 #[cfg(feature = "failpoints")]
 mod armed {
     use std::io;
+    use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-    use std::sync::{Arc, LazyLock};
-    use std::time::{Duration, Instant};
+    use std::time::Duration;
 
     use parking_lot::{Mutex, RwLock};
 
@@ -335,20 +335,10 @@ mod armed {
         }
     }
 
-    /// Waits for the milliseconds in the file that `FERROMQ_DISK_DELAY_FILE` names. A test may replace it at any time.
-    fn delay_sync() {
-        static PATH: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("FERROMQ_DISK_DELAY_FILE").ok());
-        let delay = || std::fs::read_to_string(PATH.as_ref()?).ok()?.parse().ok().map(Duration::from_millis);
-        let start = Instant::now();
-        while delay().is_some_and(|delay| start.elapsed() < delay) {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-    }
-
     /// Reports an event to the observer, if one is set.
     pub(crate) fn tell(event: Event<'_>) {
         if matches!(event, Event::Syncing(..) | Event::SyncingAll(_) | Event::SyncedDir(_)) {
-            delay_sync();
+            workers::delay::disk_sync();
         }
         if OBSERVED.load(Ordering::Relaxed)
             && let Some(observer) = OBSERVER.read().clone()
