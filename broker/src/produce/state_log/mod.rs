@@ -271,6 +271,10 @@ impl StateLog {
 
     /// Sets how a replica gets the tables of its master. Must be called before it copies that master's log.
     pub(crate) fn follow(&self, source: Source) {
+        // A checkpoint locks the position for many syncs, and a new master accepts no send until its replicas follow it.
+        if matches!((&*self.mode.lock(), source), (Mode::Apply(_), Source::StateLog)) {
+            return;
+        }
         let mut position = self.position.lock();
         let mut mode = self.mode.lock();
         match (&*mode, source) {

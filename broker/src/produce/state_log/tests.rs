@@ -250,6 +250,16 @@ fn a_replica_equals_its_master_across_crashes_and_failovers() {
 }
 
 #[test]
+fn a_replica_follows_a_new_master_during_a_checkpoint() {
+    let replica = Node::replica();
+    std::thread::scope(|scope| {
+        let _checkpoint = replica.log.position.lock();
+        let following = scope.spawn(|| replica.log.follow(Source::StateLog));
+        test_support::wait_for("the replica follows", || following.is_finished());
+    });
+}
+
+#[test]
 fn only_a_complete_snapshot_removes_keys() {
     let (master, mut replica) = (Node::master(), Node::replica());
     master.fill(0..20);
