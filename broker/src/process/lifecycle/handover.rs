@@ -81,9 +81,8 @@ impl Handover {
         self.is_stopping.store(true, Ordering::SeqCst);
         let role = &self.parts.identity.role;
         // The others can go on without this broker only after a decision of the controllers. It serves until they can
-        // make one, or every send would wait for their election.
-        let is_needed =
-            if role.is_slave() { self.link.is_in_sync() } else { self.controller_mode.connected_in_sync() > 1 };
+        // make one, or every send would wait for their election. A replica may be in sync before it knows that.
+        let is_needed = self.parts.role_switch.master().is_some() || self.controller_mode.connected_in_sync() > 1;
         if is_needed && timeout(ELECTION_TIMEOUT, self.link.await_leader()).await.is_err() {
             tracing::warn!(timeout = ?ELECTION_TIMEOUT, "this broker stops although the controllers have no leader");
         }
