@@ -9,7 +9,8 @@
 //!
 //! The engine requests votes only after it has saved its own, and waits for them no longer than the election timeout.
 //! On slow disks, others would become candidates meanwhile, and the votes would come too late. So a candidate requests
-//! the votes in advance, and the engine's requests find them saved. After an election without a winner it waits for that.
+//! the votes in advance, and the engine's requests find them saved. After an election without a winner, it first
+//! waits for the responses.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Measures the engine's writes, so that a slow disk is not mistaken for a lost member.
 //!
 //! The engine handles no message while it syncs its log or its vote. A member knows only its own disk, but the members
-//! write at the same times. So after a slow write it expects that the others are slow as well, and waits longer for them.
+//! write at the same times. So after a slow write it expects that the others are slow too, and waits longer.
 
 use std::time::Duration;
 
