@@ -284,9 +284,14 @@ impl<M: Machine> Node<M> {
     /// Sends the leader's heartbeats. The engine's own interval is also its timeout for responses, so one that is short
     /// enough for a fast failover would prevent all writes on a slow network.
     async fn send_heartbeats(&self) {
-        let mut in_flight = JoinSet::new();
+        let (mut in_flight, mut was_stalled) = (JoinSet::new(), false);
         // The engine ignores this on a follower.
         while self.0.raft.trigger().heartbeat().await.is_ok() {
+            // A blocked engine publishes no metrics, so only this loop can notice that the known leader is outdated.
+            let is_stalled = self.is_stalled();
+            if std::mem::replace(&mut was_stalled, is_stalled) != is_stalled {
+                self.follow_leader();
+            }
             while in_flight.try_join_next().is_some() {}
             // A write can need two syncs. A leader whose disk hangs for longer must be replaced.
             if self.0.database.latency.running().is_some_and(|running| running < self.0.times.election * 2) {
@@ -332,9 +337,14 @@ impl<M: Machine> Node<M> {
         }
     }
 
+    /// Whether a write has blocked the engine for so long that the others may have elected another leader.
+    fn is_stalled(&self) -> bool {
+        self.0.database.latency.running().is_some_and(|running| running > self.0.times.election * 3)
+    }
+
     fn follow_leader(&self) {
         let timeout = self.0.database.latency.extend(self.0.times.election * 2);
-        let leader = leader(&self.0.raft.metrics().borrow(), timeout);
+        let leader = leader(&self.0.raft.metrics().borrow(), timeout).filter(|_| !self.is_stalled());
         let leader = leader.map(|(number, member)| self.0.links.locate(number, &member));
         self.0.leader.send_if_modified(|known| {
             let changed = *known != leader;

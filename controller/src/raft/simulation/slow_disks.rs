@@ -98,6 +98,7 @@ fn a_leader_whose_disk_hangs_is_replaced() {
         delay_writes(&old, Duration::from_secs(20));
         assert!(timeout(Duration::from_millis(4_500), old.submit(vec![0; 4])).await.is_err());
         assert!(group.nodes().iter().any(|node| node.is_leader() && node.member() != old.member()));
+        assert_eq!(*old.leader().borrow(), None, "brokers and tools must not be sent to the member that hangs");
         delay_writes(&old, Duration::ZERO);
         group.heal().await;
         group.stop().await;

@@ -77,7 +77,7 @@ pub enum Fault {
     Mute,
     /// Only the machine's link to the next machine is cut.
     CutLink,
-    /// No sync of the broker's store returns.
+    /// No sync of the broker or of the controller returns.
     HungDisk,
     /// Each sync takes two seconds.
     SlowDisk,
