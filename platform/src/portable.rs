@@ -26,9 +26,11 @@ use crate::{Access, Allocation, ThreadState, WritebackThreshold};
 pub const NO_ACCESS_TIME: OFlags = OFlags::empty();
 
 /// The directory must be readable.
+#[doc(hidden)]
 pub const SEARCH_ONLY: OFlags = OFlags::RDONLY;
 
 /// A link cannot be opened, so its status before and after the read must be the same.
+#[doc(hidden)]
 pub fn read_link(dir: BorrowedFd<'_>, name: &OsStr) -> io::Result<(PathBuf, u32)> {
     let status = || rustix::fs::statat(dir, name, AtFlags::SYMLINK_NOFOLLOW);
     let (before, target, after) = (status()?, rustix::fs::readlinkat(dir, name, Vec::new())?, status()?);

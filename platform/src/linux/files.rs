@@ -21,6 +21,7 @@ use crate::{Access, Allocation};
 pub const NO_ACCESS_TIME: OFlags = OFlags::NOATIME;
 
 /// Opens a directory only to look up names in it, which needs no permission to list it.
+#[doc(hidden)]
 pub const SEARCH_ONLY: OFlags = OFlags::PATH;
 
 /// Returns the target and the owner of the symbolic link `name`. Both belong to the same link, even if another process
@@ -28,6 +29,7 @@ pub const SEARCH_ONLY: OFlags = OFlags::PATH;
 ///
 /// # Errors
 /// The name is missing, or is not a link.
+#[doc(hidden)]
 pub fn read_link(dir: BorrowedFd<'_>, name: &OsStr) -> io::Result<(PathBuf, u32)> {
     let link = rustix::fs::openat(dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
     let target = rustix::fs::readlinkat(&link, "", Vec::new())?;
