@@ -19,7 +19,8 @@ pub(super) fn corrupt_data(broker: &BrokerState) -> Option<Finding> {
             Severity::Critical,
             format!("Its commit log lacks files in {}, so consumers may miss messages.", counted(unrepaired, "place")),
             "Stop the broker, and copy the files back from another broker of the replica group or from a restored \
-             backup. If they are lost, send the messages again. See docs/troubleshooting.md.",
+             backup. If they are lost, send the messages again. If you have removed the oldest files on purpose, run \
+             mqadmin deleteExpiredCommitLog. See docs/troubleshooting.md.",
         ),
         unrepaired => (
             Severity::Critical,
