@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY};
-use remoting::tls::Validity;
+use remoting::tls::CertificateValidity;
 
 use super::{Cause, Finding, Severity, Subject};
 use crate::snapshot::BrokerState;
@@ -29,7 +29,7 @@ pub(super) fn expiry(subject: Subject, certificate: &str, entry: &str, now: i64)
         None => (Severity::Info, "expires"),
     };
     let system_time = |millis: i64| UNIX_EPOCH + Duration::from_millis(millis.try_into().unwrap_or(0));
-    let validity = Validity { start: system_time(start.unwrap_or(0)), end: system_time(end) };
+    let validity = CertificateValidity { start: system_time(start.unwrap_or(0)), end: system_time(end) };
     validity.needs_renewal(system_time(now)).then(|| {
         let summary = format!("{certificate} {file} {verb} at {}.", time::with_seconds(end));
         Finding::new(Cause::CertificateExpiry, severity, subject, summary).advice(

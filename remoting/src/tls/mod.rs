@@ -30,9 +30,9 @@ use tokio::net::TcpStream;
 
 pub use error::TlsError;
 #[doc(hidden)]
-pub use self_check::{EXPIRY_WARNING_PERIOD, certificate_expiries};
+pub use self_check::{CertificateValidity, certificate_validities};
 #[doc(hidden)]
-pub use self_check::{Validity, certificate_validities};
+pub use self_check::{EXPIRY_WARNING_PERIOD, certificate_expiries};
 pub(crate) use session::{Progress, Session};
 pub use settings::{ClientCertificate, ClientSettings, Identity, Mode, ServerSettings, Settings};
 #[doc(hidden)]

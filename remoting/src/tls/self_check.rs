@@ -27,19 +27,19 @@ pub const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(30 * 24 * 3600);
 /// They warn in the last sixth of a shorter lifetime, because tools such as cert-manager renew when a third is left.
 const LIFETIME_PER_WARNING_PERIOD: u32 = 6;
 
-static VALIDITY_BY_FILE: Mutex<BTreeMap<PathBuf, Validity>> = Mutex::new(BTreeMap::new());
+static VALIDITY_BY_FILE: Mutex<BTreeMap<PathBuf, CertificateValidity>> = Mutex::new(BTreeMap::new());
 
 /// The time in which a certificate is valid.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Validity {
+pub struct CertificateValidity {
     /// The certificate's `notBefore`.
     pub start: SystemTime,
     /// The certificate's `notAfter`.
     pub end: SystemTime,
 }
 
-impl Validity {
+impl CertificateValidity {
     /// Whether the certificate has expired, or should have been renewed by now. The alert has the same rule.
     pub fn needs_renewal(&self, now: SystemTime) -> bool {
         let lifetime = self.end.duration_since(self.start).unwrap_or_default();
@@ -47,8 +47,8 @@ impl Validity {
         self.end <= now || self.end < now + warning_period
     }
 
-    fn of(certificate: &Summary<'_>) -> Validity {
-        Validity { start: certificate.not_before, end: certificate.not_after }
+    fn of(certificate: &Summary<'_>) -> CertificateValidity {
+        CertificateValidity { start: certificate.not_before, end: certificate.not_after }
     }
 }
 
@@ -59,7 +59,7 @@ pub fn certificate_expiries() -> BTreeMap<PathBuf, SystemTime> {
 
 /// As [`certificate_expiries`], with the start of each certificate that expires then.
 #[doc(hidden)]
-pub fn certificate_validities() -> BTreeMap<PathBuf, Validity> {
+pub fn certificate_validities() -> BTreeMap<PathBuf, CertificateValidity> {
     VALIDITY_BY_FILE.lock().clone()
 }
 
@@ -73,7 +73,7 @@ enum Side {
 #[derive(Default)]
 struct Findings {
     warnings: Vec<String>,
-    validities: BTreeMap<PathBuf, Validity>,
+    validities: BTreeMap<PathBuf, CertificateValidity>,
 }
 
 /// Logs the mistakes in the files of `settings`, and records when they expire.
@@ -96,7 +96,7 @@ fn examine(settings: &Settings, provider: &Arc<CryptoProvider>, now: SystemTime)
         let path = identity.map(|Identity { certificate, .. }| certificate.as_path());
         let chain = path.map(pem::certificates).transpose()?.unwrap_or_default();
         let own: Vec<_> = chain.iter().filter_map(summary).collect();
-        if let Some((path, leaf)) = path.zip(own.first().map(Validity::of)) {
+        if let Some((path, leaf)) = path.zip(own.first().map(CertificateValidity::of)) {
             let verifier = trusted.map(|trusted| Verifier::new(Some(trusted), true, provider)).transpose()?;
             let verify_at = |time| verifier.as_ref().map_or(Ok(()), |verifier| verify(side, &chain, verifier, time));
             let (start, limit) = (leaf.start, first_to_expire(leaf, &own, verify_at));
@@ -118,7 +118,8 @@ fn examine(settings: &Settings, provider: &Arc<CryptoProvider>, now: SystemTime)
             findings.note_validity(trusted, validity);
         }
     }
-    for (path, Validity { end, .. }) in findings.validities.clone().into_iter().filter(|(_, it)| it.needs_renewal(now))
+    for (path, CertificateValidity { end, .. }) in
+        findings.validities.clone().into_iter().filter(|(_, it)| it.needs_renewal(now))
     {
         let verb = if end < now { "expired" } else { "expires" };
         findings.warn(format!("the certificate in {} {verb} at {}; replace the file", path.display(), date(end)));
@@ -133,7 +134,7 @@ impl Findings {
         }
     }
 
-    fn note_validity(&mut self, path: &Path, validity: Validity) {
+    fn note_validity(&mut self, path: &Path, validity: CertificateValidity) {
         let earliest = self.validities.entry(path.to_owned()).or_insert(validity);
         if validity.end < earliest.end {
             *earliest = validity;
@@ -144,21 +145,21 @@ impl Findings {
 /// Returns the certificate of `chain` after whose end a peer rejects the chain. One that the peer does not need, such as a
 /// cross-certificate of a CA that it trusts anyway, has no effect.
 fn first_to_expire(
-    leaf: Validity,
+    leaf: CertificateValidity,
     chain: &[Summary<'_>],
     verify_at: impl Fn(SystemTime) -> Result<(), Error>,
-) -> Validity {
+) -> CertificateValidity {
     use CertificateError::{Expired, ExpiredContext};
     let has_expired = |time| matches!(verify_at(time), Err(Error::InvalidCertificate(Expired | ExpiredContext { .. })));
-    let earlier = chain.iter().map(Validity::of).filter(|other| other.end < leaf.end);
+    let earlier = chain.iter().map(CertificateValidity::of).filter(|other| other.end < leaf.end);
     earlier.chain([leaf]).filter(|it| !has_expired(it.end)).max_by_key(|it| it.end).unwrap_or(leaf)
 }
 
 /// A file may have unrelated CAs, or an old and a renewed one. So the latest issuer of `chain` counts, if there is one.
-fn authority_validity(trusted: &[CertificateDer<'_>], chain: &[Summary<'_>]) -> Option<Validity> {
+fn authority_validity(trusted: &[CertificateDer<'_>], chain: &[Summary<'_>]) -> Option<CertificateValidity> {
     let is_issuer = |authority: &Summary<'_>| chain.iter().any(|own| own.issuer == authority.subject);
     let latest = trusted.iter().filter_map(summary).max_by_key(|authority| (is_issuer(authority), authority.not_after));
-    latest.as_ref().map(Validity::of)
+    latest.as_ref().map(CertificateValidity::of)
 }
 
 fn verify(side: Side, chain: &[CertificateDer<'_>], verifier: &Verifier, time: SystemTime) -> Result<(), Error> {
