@@ -6,7 +6,7 @@
 //! - The link belongs to root, or to the user who has called `sudo`.
 //! - The owner of the link could change the file at the end of the path without root's help.
 //!
-//! Other users follow every link. A [`Destination`] keeps its directory open, so a link that appears later has no effect.
+//! Other users follow every link. A [`FileDestination`] keeps its directory open, so a link that appears later has no effect.
 
 use std::collections::HashSet;
 use std::ffi::{OsStr, OsString};
@@ -30,7 +30,7 @@ const MAX_LINKS: usize = 40;
 /// # Errors
 /// The path has a link that root may not follow, or the system reports an error.
 pub fn write(path: &Path, content: &[u8], access: FileAccess<'_>) -> io::Result<()> {
-    let mut destination = Destination::of(path)?;
+    let mut destination = FileDestination::of(path)?;
     let mut stream = match destination.status()?.map(|status| FileType::from_raw_mode(status.st_mode)) {
         // `/dev/stdout` can lead to a pipe that has no name in any directory.
         None if path.metadata().is_ok_and(|it| it.file_type().is_fifo()) => File::options().write(true).open(path)?,
@@ -74,27 +74,27 @@ pub fn check_links(dir: &Path) -> io::Result<()> {
 }
 
 /// A name in an open directory. No method follows a link that has this name.
-pub struct Destination {
+pub struct FileDestination {
     dir: OwnedFd,
     /// The directories between `dir` and the name. They are created together with the file.
     missing_directories: Vec<OsString>,
     name: PathBuf,
 }
 
-impl Destination {
+impl FileDestination {
     /// Finds the file that an operator has named. If the path ends in a link, the result is the link's target.
     ///
     /// # Errors
     /// The path has a link that root may not follow, or the system reports an error.
-    pub fn of(path: &Path) -> io::Result<Destination> {
+    pub fn of(path: &Path) -> io::Result<FileDestination> {
         Walk::along(path, LastLink::Follow)?.check()
     }
 
     /// Finds a file whose name the command has chosen, such as a copy. If the path ends in a link, the result is that link.
     ///
     /// # Errors
-    /// See [`Destination::of`].
-    pub fn of_entry(path: &Path) -> io::Result<Destination> {
+    /// See [`FileDestination::of`].
+    pub fn of_entry(path: &Path) -> io::Result<FileDestination> {
         Walk::along(path, LastLink::Keep)?.check()
     }
 
@@ -176,7 +176,7 @@ enum LastLink {
 
 /// A path that was resolved one name at a time.
 struct Walk {
-    end: Destination,
+    end: FileDestination,
     /// The links that were followed, each with its owner.
     links: Vec<(PathBuf, Uid)>,
 }
@@ -210,11 +210,11 @@ impl Walk {
                 }
             }
         }
-        Ok(Walk { end: Destination { dir, missing_directories, name: last_name }, links })
+        Ok(Walk { end: FileDestination { dir, missing_directories, name: last_name }, links })
     }
 
     /// Applies the rule in the module documentation.
-    fn check(self) -> io::Result<Destination> {
+    fn check(self) -> io::Result<FileDestination> {
         if !Uid::effective().is_root() {
             return Ok(self.end);
         }
@@ -271,7 +271,7 @@ mod tests {
         symlink(path("..2030"), path("..data")).unwrap();
         symlink("./..data/../..data/key", path("key")).unwrap();
         write(&path("key"), b"new", FileAccess::Private).unwrap();
-        let (content, metadata) = Destination::of(&path("..2030/key")).unwrap().read().unwrap();
+        let (content, metadata) = FileDestination::of(&path("..2030/key")).unwrap().read().unwrap();
         assert_eq!((&content[..], metadata.mode() & 0o777), (&b"new"[..], 0o600));
         assert!(path("key").is_symlink());
         check_links(dir.path()).unwrap();
@@ -285,7 +285,7 @@ mod tests {
         for name in ["copy", "copy.tmp"] {
             symlink("other", path(name)).unwrap();
         }
-        let mut copy = Destination::of_entry(&path("copy")).unwrap();
+        let mut copy = FileDestination::of_entry(&path("copy")).unwrap();
         assert!(copy.read().is_err() && copy.create_new().is_err());
         copy.replace(b"new", FileAccess::Inherited).unwrap();
         assert_eq!(["other", "copy"].map(|name| fs::read_to_string(path(name)).unwrap()), ["kept", "new"]);
@@ -298,7 +298,7 @@ mod tests {
         for name in ["chosen", "other"] {
             fs::create_dir(path(name)).unwrap();
         }
-        let mut destination = Destination::of(&path("chosen/file")).unwrap();
+        let mut destination = FileDestination::of(&path("chosen/file")).unwrap();
         fs::rename(path("chosen"), path("moved")).unwrap();
         symlink("other", path("chosen")).unwrap();
         destination.replace(b"new", FileAccess::Inherited).unwrap();

@@ -6,7 +6,7 @@ use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use config::destination::{self, Destination};
+use config::destination::{self, FileDestination};
 use config::properties::Properties;
 use config::replace::FileAccess;
 use structopt::StructOpt;
@@ -70,7 +70,7 @@ impl<'a> ShadowFile<'a> {
     pub(super) fn validate(&self) -> Result<Setups, Box<dyn Error>> {
         let candidate = self.store.join(CANDIDATE_FILE);
         let failed = |error: io::Error| format!("{}: {error}", candidate.display());
-        let mut destination = Destination::of_entry(&candidate).map_err(failed)?;
+        let mut destination = FileDestination::of_entry(&candidate).map_err(failed)?;
         destination.replace(&self.keys.to_bytes(), FileAccess::Private).map_err(failed)?;
         let validated = self.setups(&candidate);
         destination.remove()?;

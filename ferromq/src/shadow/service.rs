@@ -8,7 +8,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use config::BrokerSetup;
-use config::destination::Destination;
+use config::destination::FileDestination;
 use config::replace::{FileAccess, beside};
 use program::Lines;
 use store::lock::StoreLock;
@@ -70,11 +70,11 @@ pub(super) fn save(
     }
     let write = || -> io::Result<()> {
         if !is_own && target.exists() {
-            Destination::of_entry(&target)?.set_aside(PREVIOUS_SUFFIX)?;
+            FileDestination::of_entry(&target)?.set_aside(PREVIOUS_SUFFIX)?;
             output.print(format!("The previous file is now {}.\n", beside(&target, PREVIOUS_SUFFIX).display()));
         }
         // The file has the password of an admin account.
-        Destination::of(&target)?.replace(&content, FileAccess::Private)?;
+        FileDestination::of(&target)?.replace(&content, FileAccess::Private)?;
         // A promotion changes only one file, and a second one would start the master as a shadow again.
         if target.canonicalize().ok() != file.path().canonicalize().ok() {
             _ = fs::remove_file(file.path());

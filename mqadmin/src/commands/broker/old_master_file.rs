@@ -4,7 +4,7 @@ use std::fs::Metadata;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use config::destination::Destination;
+use config::destination::FileDestination;
 use config::properties::Properties;
 use config::replace::{FileAccess, beside};
 
@@ -18,7 +18,8 @@ impl<'a> OldMasterFile<'a> {
     /// Checks that the file belongs to the master `name` with this store, and that this user can replace it.
     pub(super) fn open(path: &'a Path, name: &str, store: &Path) -> Result<OldMasterFile<'a>, Failure> {
         let file = OldMasterFile(path);
-        let (keys, original) = Destination::of(path).and_then(|it| read(&it)).map_err(|error| file.failure(error))?;
+        let (keys, original) =
+            FileDestination::of(path).and_then(|it| read(&it)).map_err(|error| file.failure(error))?;
         let value = |key| keys.get(key).map(str::trim);
         if let Some(other) = value("brokerName").filter(|other| *other != name) {
             return Err(file.failure(format!("it belongs to {other}, not to {name}")));
@@ -33,7 +34,7 @@ impl<'a> OldMasterFile<'a> {
         if let Some(other) = root.filter(|root| root.canonicalize().ok() != store.canonicalize().ok()) {
             return Err(file.failure(format!("it belongs to the store {}", other.display())));
         }
-        let written = Destination::of_entry(&beside(path, ".probe")).and_then(|mut probe| {
+        let written = FileDestination::of_entry(&beside(path, ".probe")).and_then(|mut probe| {
             probe.replace(b"", FileAccess::ModeAndOwnerOf(&original))?;
             probe.remove()
         });
@@ -52,7 +53,7 @@ impl<'a> OldMasterFile<'a> {
     /// Saves a copy, and sets the keys of a slave. It changes nothing if the file has them already.
     pub(super) fn make_slave(&self, id: i64) -> Result<(), Failure> {
         let change = || {
-            let mut file = Destination::of(self.0)?;
+            let mut file = FileDestination::of(self.0)?;
             let (mut keys, original) = read(&file)?;
             let own_id = keys.get("brokerId").and_then(|id| id.trim().parse::<i64>().ok());
             if keys.get("brokerRole") == Some("SLAVE") && own_id.is_some_and(|id| id > 0) {
@@ -60,7 +61,7 @@ impl<'a> OldMasterFile<'a> {
             }
             // The file has passwords, and the broker may run as another user.
             let access = FileAccess::ModeAndOwnerOf(&original);
-            Destination::of_entry(&self.copy_path())?.replace(&keys.to_bytes(), access)?;
+            FileDestination::of_entry(&self.copy_path())?.replace(&keys.to_bytes(), access)?;
             keys.set("brokerRole", "SLAVE");
             keys.set("brokerId", &id.to_string());
             file.replace(&keys.to_bytes(), access)
@@ -73,7 +74,7 @@ impl<'a> OldMasterFile<'a> {
     }
 }
 
-fn read(file: &Destination) -> io::Result<(Properties, Metadata)> {
+fn read(file: &FileDestination) -> io::Result<(Properties, Metadata)> {
     let (bytes, metadata) = file.read()?;
     if bytes.contains(&0) {
         return Err(io::Error::other("it is not in UTF-8; omit --conf, and set the two keys yourself"));

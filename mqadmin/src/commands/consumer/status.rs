@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin::clients::{Assigned, RunningInfo, Stack, version_name};
 use admin::{Error, time};
-use config::destination::Destination;
+use config::destination::FileDestination;
 use config::replace::FileAccess;
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -92,7 +92,7 @@ fn save<'a>(members: &'a [Member<'a>], directory: &str) -> Result<Vec<(&'a Membe
         let path = format!("{directory}/{name}");
         let mut text = Out::default();
         report(&mut text, info);
-        let written = Destination::of_entry(path.as_ref())
+        let written = FileDestination::of_entry(path.as_ref())
             .and_then(|mut it| it.replace(&text.into_bytes(), FileAccess::Inherited));
         written.map_err(|error| Failure::file(&path, error))?;
         files.push((member, path));

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use admin::brokers::RocksDbTable;
 use admin::{Entries, Replicas, Target};
-use config::destination::Destination;
+use config::destination::FileDestination;
 use config::replace::{FileAccess, beside};
 use serde_json::{Value, json};
 
@@ -94,9 +94,10 @@ async fn convert_on_brokers(context: &Context, kinds: &[RocksDbTable]) -> Result
 fn write_with_backup(path: &Path, content: &[u8]) -> Result<(), Failure> {
     if path.is_file() {
         let (old, original) =
-            Destination::of(path).and_then(|it| it.read()).map_err(|error| Failure::file(path, error))?;
+            FileDestination::of(path).and_then(|it| it.read()).map_err(|error| Failure::file(path, error))?;
         let backup = beside(path, ".bak");
-        let written = Destination::of_entry(&backup).and_then(|mut it| it.replace(&old, FileAccess::ModeOf(&original)));
+        let written =
+            FileDestination::of_entry(&backup).and_then(|mut it| it.replace(&old, FileAccess::ModeOf(&original)));
         written.map_err(|error| Failure::file(&backup, error))?;
     }
     write_file(path, content)

@@ -8,7 +8,7 @@ use std::path::Path;
 use admin::configuration::Server;
 use admin::snapshot::Snapshot;
 use admin::{Admin, Entries};
-use config::destination::Destination;
+use config::destination::FileDestination;
 use config::secret;
 use futures_util::future::join_all;
 use serde::Serialize;
@@ -101,6 +101,6 @@ fn may_have_url_credentials(value: &str) -> bool {
 
 /// Never replaces a file, and leaves no incomplete one.
 fn create_file(path: &Path, text: &str) -> io::Result<()> {
-    let destination = Destination::of_entry(path)?;
+    let destination = FileDestination::of_entry(path)?;
     destination.create_new()?.write_all(text.as_bytes()).inspect_err(|_| drop(destination.remove()))
 }
