@@ -4,10 +4,8 @@
 //! drops such an entry if the checkpoint does not cover it, and dispatches its record again.
 
 use super::ext::is_address;
+use crate::segment::SECTOR_SIZE;
 use crate::unit::Entry;
-
-/// A device writes this many bytes completely or not at all.
-const SECTOR: usize = 512;
 
 /// The entries of the records after a log offset may be incomplete.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +31,7 @@ impl UnsyncedEntries {
 
 /// Returns the two parts of an entry that lies in two sectors.
 fn split(position: usize, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    bytes.split_at_checked(SECTOR - position % SECTOR).filter(|(_, end)| !end.is_empty())
+    bytes.split_at_checked(SECTOR_SIZE - position % SECTOR_SIZE).filter(|(_, end)| !end.is_empty())
 }
 
 fn is_zero(bytes: &[u8]) -> bool {

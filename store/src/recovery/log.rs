@@ -10,10 +10,7 @@ use super::cut_off::data_end;
 use crate::commitlog::{CommitLog, bytes_of};
 use crate::progress::Progress;
 use crate::record::{Entry, FileBytes, RecordError, RecordView};
-use crate::segment::Segment;
-
-/// The unit that a device writes completely or not at all.
-const SECTOR: usize = 512;
+use crate::segment::{SECTOR_SIZE, Segment};
 
 /// The checks besides the lengths of a record.
 #[derive(Clone, Copy, Debug)]
@@ -76,11 +73,11 @@ impl Written {
     fn is_corrupt(&self, log: &CommitLog, invalid: Range<u64>, before: i64, after: i64) -> bool {
         // A sector that was not written, or only earlier, ends with zeros.
         let is_torn = || {
-            let ends = (invalid.start + 1).next_multiple_of(SECTOR as u64)..=invalid.end;
+            let ends = (invalid.start + 1).next_multiple_of(SECTOR_SIZE as u64)..=invalid.end;
             let file_len = log.segments().segment_len() as u64;
             invalid.start / file_len != invalid.end / file_len
-                || !file_len.is_multiple_of(SECTOR as u64)
-                || ends.step_by(SECTOR).any(|end| log.slice(end - 1, 1).is_none_or(|last| last[0] == 0))
+                || !file_len.is_multiple_of(SECTOR_SIZE as u64)
+                || ends.step_by(SECTOR_SIZE).any(|end| log.slice(end - 1, 1).is_none_or(|last| last[0] == 0))
         };
         invalid.start < self.synced_before
             || invalid.end < self.stale_from
@@ -230,7 +227,7 @@ fn misses_a_part(file: &[u8], at: usize, record: &RecordView<'_>) -> bool {
     let from = end - record.property_bytes().len();
     let mut sector_end = from;
     while sector_end < end {
-        sector_end = (sector_end / SECTOR + 1) * SECTOR;
+        sector_end = (sector_end / SECTOR_SIZE + 1) * SECTOR_SIZE;
         let until = sector_end.min(end);
         if file[until - 1] == 0 && file[until..sector_end.min(file.len())].iter().all(|byte| *byte == 0) {
             return !record.property_crc_fits();

@@ -37,3 +37,6 @@ pub use slice::SegmentSlice;
 pub use stage::Stage;
 
 pub(crate) use map::{remove, remove_dir};
+
+/// A device writes this many bytes completely or not at all.
+pub(crate) const SECTOR_SIZE: usize = 512;
