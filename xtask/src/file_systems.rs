@@ -5,7 +5,7 @@ use crate::packages::{Choices, Tools, not_on_path};
 const PACKAGES: Choices = &[&["e2fsprogs", "btrfs-progs"]];
 
 pub(crate) const TOOLS: Tools = Tools {
-    need: "The tests of power loss need mkfs.ext4 and mkfs.btrfs",
+    need: "The tests of power loss and of failover need mkfs.ext4 and mkfs.btrfs",
     advice: "Install them to run those tests.",
     missing: || not_on_path(&["mkfs.ext4", "mkfs.btrfs"]),
     apt: PACKAGES,

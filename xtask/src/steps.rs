@@ -76,7 +76,7 @@ pub(crate) const STEPS: &[Step] =
             .after(&["binaries"]),
         step("simulation", "brokers and controller over a bad network", simulate).after(&["binaries"]),
         step("failover", "kills, freezes and partitions a replica group; installs nftables, needs root", failover)
-            .with_tools(|| namespaces::TOOLS.provide())
+            .with_tools(|| namespaces::TOOLS.provide().and_then(|()| file_systems::TOOLS.provide()))
             .after(&["binaries"])
             .full_only(),
         step("java", "builds the Java programs; installs JDK and Maven if need be", java::build),
