@@ -113,7 +113,8 @@ enum Command {
         #[structopt(parse(from_os_str))]
         dir: PathBuf,
     },
-    /// Lists the messages that a stopped former master has after the promotion of its standby, and sets them aside
+    /// Shortens the commit log of a stopped broker. It sets aside the messages that a former master has after the
+    /// promotion of its standby, or accepts that the newest files are missing
     Truncate {
         /// The store's directory
         #[structopt(parse(from_os_str))]
@@ -121,7 +122,7 @@ enum Command {
         /// The commit log offset that `mqadmin promote --force` or a startup error has printed
         #[structopt(long, value_name = "offset")]
         at: u64,
-        /// Moves the messages to commitlog-cut [default: only lists them]
+        /// Moves the messages to commitlog-cut, or gives up the missing files [default: only reports]
         #[structopt(long)]
         yes: bool,
     },
