@@ -24,7 +24,7 @@ pub enum Scenario {
     /// The master is killed, restarts, and then loses power.
     LoseUnsyncedPages,
     /// The master is killed while the syncs of all machines are slow.
-    SlowDisks,
+    KillWithSlowSyncs,
     /// An empty broker starts at the master's address before the next election.
     WipeMaster,
 }
@@ -39,7 +39,7 @@ impl Scenario {
             Scenario::LoseLog,
             Scenario::LoseLastMaster,
             Scenario::LoseUnsyncedPages,
-            Scenario::SlowDisks,
+            Scenario::KillWithSlowSyncs,
             Scenario::WipeMaster,
         ];
         ALL.into_iter().map(Scenario::Single).chain(others)

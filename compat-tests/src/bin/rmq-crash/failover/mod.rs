@@ -142,7 +142,7 @@ fn one_scenario(cluster: &mut Cluster, choices: &mut Choices) -> Outage {
         scenario @ Scenario::LoseUnsyncedPages => {
             Outage { cause: scenario.name(), aim: AIM_CLOSED, time: sequences::lose_unsynced_pages(cluster, master) }
         }
-        scenario @ Scenario::SlowDisks => {
+        scenario @ Scenario::KillWithSlowSyncs => {
             let time = sequences::kill_master_with_slow_disks(cluster, master);
             Outage { cause: scenario.name(), aim: AIM_SLOW_DISKS, time }
         }
