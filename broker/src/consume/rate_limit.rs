@@ -1,8 +1,10 @@
 //! Limits the messages per second that a group gets from this broker (`consume.rate`).
 //!
 //! Each group has one token bucket, which holds the messages of one second. A read takes a [`Permit`] first, and gives
-//! the unused part back. A request that gets none waits for its turn, in the order of arrival. It never gets an error,
+//! the unused part back. A request that gets none waits for its turn in the group's [`Line`]. It never gets an error,
 //! because clients pause for seconds after one.
+
+mod line;
 
 use std::collections::HashMap;
 use std::num::NonZeroU32;
@@ -17,6 +19,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use self::line::Line;
+pub(crate) use self::line::QueueName;
 use crate::base::limits;
 
 const SECOND_NANOS: u64 = 1_000_000_000;
@@ -40,8 +44,7 @@ pub(crate) struct RateLimiter {
     full_at: AtomicU64,
     /// The value is 0 if no request was ever throttled.
     throttled_at: AtomicU64,
-    /// The request that waits for tokens holds this lock, which is fair.
-    turn: tokio::sync::Mutex<()>,
+    line: Line,
     stop: CancellationToken,
 }
 
@@ -71,7 +74,7 @@ impl RateLimiters {
                 created_at: Instant::now(),
                 full_at: AtomicU64::new(0),
                 throttled_at: AtomicU64::new(0),
-                turn: tokio::sync::Mutex::default(),
+                line: Line::default(),
                 stop: self.stop.clone(),
             });
             by_group.insert(group.into(), created.clone());
@@ -88,6 +91,7 @@ impl RateLimiters {
     pub(crate) fn clean(&self) {
         let mut by_group = self.by_group.write();
         by_group.retain(|_, limiter| {
+            limiter.line.clean();
             let is_full = limiter.full_at.load(Ordering::Relaxed) <= limiter.now();
             Arc::strong_count(limiter) > 1 || !is_full || limiter.is_throttled()
         });
@@ -110,19 +114,25 @@ impl RateLimiters {
 impl RateLimiter {
     /// Takes up to `wanted` tokens. It returns `None` if the bucket is empty, or if other requests wait.
     pub(crate) fn try_acquire(self: &Arc<Self>, wanted: usize) -> Option<Permit> {
-        let permit = self.turn.try_lock().ok().and_then(|_turn| self.take(wanted, self.now()));
+        let permit = if self.line.is_empty() { self.take(wanted, self.now()) } else { None };
         if permit.is_none() {
             self.throttled_at.store(self.now().max(1), Ordering::Relaxed);
         }
         permit
     }
 
-    /// Waits for the turn of this request, and takes up to `wanted` tokens. It returns `None` at the deadline.
-    pub(crate) async fn acquire(self: &Arc<Self>, wanted: usize, deadline: Instant) -> Option<Permit> {
+    /// Waits for the turn of a queue, and takes up to `wanted` tokens. It returns `None` at the deadline.
+    pub(crate) async fn acquire(
+        self: &Arc<Self>,
+        queue: QueueName,
+        wanted: usize,
+        deadline: Instant,
+    ) -> Option<Permit> {
+        let place = self.line.join(queue);
         let in_turn = async {
-            let _turn = self.turn.lock().await;
             let batch = (BATCH_NANOS / self.token_nanos()).clamp(1, wanted.max(1) as u64);
             loop {
+                place.wait_until_first().await;
                 let needed_until = self.full_at.load(Ordering::Relaxed) + batch * self.token_nanos();
                 match needed_until.saturating_sub(self.now() + SECOND_NANOS) {
                     0 => return self.take(wanted, self.now()),
@@ -130,7 +140,9 @@ impl RateLimiter {
                 }
             }
         };
-        self.stop.run_until_cancelled(tokio::time::timeout_at(deadline.into(), in_turn)).await?.ok()?
+        let permit = self.stop.run_until_cancelled(tokio::time::timeout_at(deadline.into(), in_turn)).await?.ok()??;
+        place.finish();
+        Some(permit)
     }
 
     fn take(self: &Arc<Self>, wanted: usize, now: u64) -> Option<Permit> {
@@ -217,9 +229,9 @@ mod tests {
     #[tokio::test]
     async fn a_new_request_does_not_overtake_a_waiting_one() {
         let limiter = limiter(10);
-        let turn = limiter.turn.lock().await;
+        let turn = limiter.line.join(QueueName::new("T", 0));
         assert!(limiter.try_acquire(1).is_none() && limiter.is_throttled());
-        assert!(limiter.acquire(1, Instant::now()).await.is_none());
+        assert!(limiter.acquire(QueueName::new("T", 1), 1, Instant::now()).await.is_none());
         drop(turn);
         assert!(limiter.try_acquire(1).is_some());
     }

@@ -95,3 +95,27 @@ async fn a_stopping_broker_responds_to_throttled_pulls() {
     cluster.broker(0).stop().await;
     assert_eq!(client.response(last).await.code, ResponseCode::SERVICE_NOT_AVAILABLE.0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_keeps_its_turn_when_its_long_poll_ends() {
+    let cluster = start().await;
+    let scenario = async |group: &str, read: &dyn Fn(i32, i32) -> Command| {
+        let client = TestClient::new(cluster.addr(0));
+        client.ok(create_group(group, r#","attributes":{"+consume.rate":"1"}"#)).await;
+        // These requests take the tokens of the next three seconds.
+        for _ in 0..4 {
+            client.write(read(2, LONG_POLL_MILLIS)).await;
+        }
+        assert!(client.call(read(0, 200)).await.body.is_empty());
+        let newcomer = client.write(read(1, LONG_POLL_MILLIS)).await;
+        let repeated = client.write(read(0, LONG_POLL_MILLIS)).await;
+        tokio::select! {
+            biased;
+            response = client.response(repeated) => assert_eq!(records(&response.body).len(), 1),
+            _ = client.response(newcomer) => panic!("queue 0 of the group {group} has lost its turn"),
+        }
+    };
+    let pull = |queue, millis| set(long_pull(queue, 0), "suspendTimeoutMillis", millis);
+    let pop = |queue, millis| set(requests::pop("Pops", "T", queue), "pollTime", millis);
+    tokio::join!(scenario("G", &pull), scenario("Pops", &pop));
+}

@@ -10,6 +10,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::wait::stopping;
 use super::{Puller, Waiter};
+use crate::consume::rate_limit::QueueName;
 
 /// Passes throttled pulls to a task, because the thread that dispatches messages cannot wait.
 #[derive(Default)]
@@ -42,7 +43,8 @@ impl Puller {
     async fn serve_in_turn(&self, waiter: Waiter, _token: TaskTrackerToken) {
         let Some(limiter) = self.rate_limiters.of(&waiter.group) else { return self.give_up(waiter) };
         let wanted = waiter.request().wanted_messages();
-        match limiter.acquire(wanted, waiter.deadline).await {
+        let queue = QueueName::new(waiter.queue.topic(), waiter.queue.id());
+        match limiter.acquire(queue, wanted, waiter.deadline).await {
             _ if self.is_stopping.load(Ordering::Relaxed) => waiter.reply_to.send(&stopping()),
             Some(permit) => self.resume_with(waiter, Some(permit)),
             None => self.give_up(waiter),

@@ -29,7 +29,7 @@ use super::request::Fetch;
 use super::{AutoRenew, Event, Poll, PopRequest, Popped, Popper, Received, Subscription, Unsent};
 use crate::access::authorization::Principal;
 use crate::base::message::refusal::{DOWNLOAD_POLL_INTERVAL, FETCH_TIMEOUT, Refusal};
-use crate::consume::rate_limit::Permit;
+use crate::consume::rate_limit::{Permit, QueueName};
 
 /// The longest wait; clients may ask for any time.
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
@@ -275,7 +275,8 @@ impl Popper {
     async fn resume_in_turn(self: Arc<Self>, waiter: Waiter, _token: TaskTrackerToken) {
         let Some(limiter) = waiter.fetch.rate_limiter.clone() else { return self.resume(smallvec![waiter]) };
         let deadline = waiter.deadline.checked_sub(EARLY).unwrap_or(waiter.deadline);
-        self.resume(match limiter.acquire(waiter.fetch.max_messages, deadline).await {
+        let queue = QueueName::new(waiter.fetch.subscription.topic(), waiter.fetch.queue_id);
+        self.resume(match limiter.acquire(queue, waiter.fetch.max_messages, deadline).await {
             Some(permit) => self.resume_one(waiter, Some(permit)),
             None => self.abandon(waiter, Completion::timeout()),
         });
