@@ -316,6 +316,32 @@ async fn the_rate_applies_to_shared_queues() {
     assert_eq!(a.call(pull).await.unwrap().code, ResponseCode::SUCCESS.0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn under_a_rate_a_shared_queue_keeps_its_turn_when_its_long_poll_ends() {
+    let cluster = start(Cluster::builder()).await;
+    let master = cluster.client(0);
+    alter(&master, r#""+consume.rate":"1""#).await;
+    send(&master, 0..8).await;
+    master.send(TOPIC, 1, "", "waiting").await;
+    let (mut a, mut others) = (join(&cluster, "a").await, Vec::new());
+    for id in ["b", "c", "d", "e"] {
+        others.push(join(&cluster, id).await);
+    }
+    // These pulls take the tokens of the next three seconds.
+    for other in &mut others {
+        other.begin_long_poll(FIRST).await;
+    }
+    let short_poll = set(set(a.next_pull((TOPIC, 1)).await.unwrap(), "sysFlag", 2), "suspendTimeoutMillis", 200);
+    assert_eq!(a.call(short_poll).await.unwrap().code, ResponseCode::PULL_NOT_FOUND.0);
+    let newcomer = a.begin_long_poll(FIRST).await;
+    let repeated = a.begin_long_poll((TOPIC, 1)).await;
+    tokio::select! {
+        biased;
+        response = a.client.response(repeated) => assert_eq!(response.code, ResponseCode::SUCCESS.0),
+        _ = a.client.response(newcomer) => panic!("queue 1 has lost its turn"),
+    }
+}
+
 /// The shortest timeout is one minute.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
