@@ -411,6 +411,12 @@ impl Consumers {
         subscriptions.map(|(data, since)| (data.topic.clone(), since)).collect()
     }
 
+    /// Returns when the first member of a connected group has subscribed to a topic (ms since the epoch). That can be before its
+    /// first heartbeat.
+    pub(crate) fn subscribed_at(&self, group: &str, topic: &str) -> Option<i64> {
+        self.table.read().groups.get(group)?.subscriptions.started_at(topic)
+    }
+
     /// Whether the members of a group subscribe to different topics, or with different filters.
     pub(crate) fn members_differ(&self, group: &str) -> bool {
         self.table.read().groups.get(group).is_some_and(|group| group.subscriptions.members_differ())

@@ -10,6 +10,7 @@ mod producers;
 mod reported;
 mod revocation;
 mod running_info;
+mod subscription_time;
 mod subscriptions;
 mod transaction_topics;
 
@@ -27,6 +28,7 @@ pub use locks::QueueLocks;
 pub(crate) use locks::{LockId, LockRole, Locked, lock_time};
 pub use producers::Producers;
 pub(crate) use running_info::{ClientThreading, RunningInfoRequest};
+pub(crate) use subscription_time::subscription_time;
 pub(crate) use transaction_topics::TransactionCheck;
 
 /// A connected client.

@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 use remoting::body::diagnostics::SubscriptionSummary;
 use remoting::body::heartbeat::SubscriptionData;
 
+use super::subscription_time;
 use crate::base::limits::{self, MEMBERS, Reservation};
 
 /// Holds the subscriptions of one group. A member is the id of a connection.
@@ -41,6 +42,8 @@ struct MergedSubscription {
     data: Arc<SubscriptionData>,
     /// When the group subscribed to the topic (ms since the epoch).
     since: i64,
+    /// The earliest [`subscription_time`] of any member. It is not after `since`.
+    started_at: i64,
 }
 
 /// Says whether a heartbeat has added a topic to its group, or removed one.
@@ -65,6 +68,11 @@ impl GroupSubscriptions {
     /// Returns the group's subscriptions, each with the time at which its topic was added.
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = (&Arc<SubscriptionData>, i64)> {
         self.merged.values().map(|merged| (&merged.data, merged.since))
+    }
+
+    /// Returns when the first member has subscribed to a topic (ms since the epoch).
+    pub(super) fn started_at(&self, topic: &str) -> Option<i64> {
+        Some(self.merged.get(topic)?.started_at)
     }
 
     pub(super) fn summary(&self, member: u64) -> Option<SubscriptionSummary> {
@@ -95,6 +103,11 @@ impl GroupSubscriptions {
             set.members += 1;
             given.iter().for_each(|data| set.raise_version(data));
             set.topics.iter().for_each(|data| merge(&mut self.merged, data, now));
+        }
+        for data in given {
+            if let Some(merged) = self.merged.get_mut(&data.topic) {
+                merged.started_at = merged.started_at.min(subscription_time(data.sub_version, merged.since));
+            }
         }
         let with_new = self.merged.len();
         previous.into_iter().for_each(|previous| self.release(previous.set));
@@ -127,6 +140,9 @@ impl GroupSubscriptions {
         let previous = std::mem::take(&mut self.merged);
         for data in self.sets.values().flat_map(|set| &set.topics) {
             merge(&mut self.merged, data, previous.get(&data.topic).map_or(0, |merged| merged.since));
+        }
+        for (topic, merged) in &mut self.merged {
+            merged.started_at = previous.get(topic).map_or(merged.since, |known| known.started_at);
         }
     }
 
@@ -184,7 +200,9 @@ fn merge(merged: &mut HashMap<String, MergedSubscription>, data: &Arc<Subscripti
     match merged.get_mut(&data.topic) {
         Some(known) if known.data.sub_version < data.sub_version => known.data = data.clone(),
         Some(_) => {}
-        None => _ = merged.insert(data.topic.clone(), MergedSubscription { data: data.clone(), since }),
+        None => {
+            _ = merged.insert(data.topic.clone(), MergedSubscription { data: data.clone(), since, started_at: since })
+        }
     }
 }
 
