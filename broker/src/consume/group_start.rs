@@ -13,8 +13,9 @@
 //! | The member asks for the end, and the group has begun on some broker. | the end of the queue at that time |
 //! | Nothing else is known, for example because other brokers do not respond. | The client chooses. |
 //!
-//! With `consume.start=REQUESTED`, the first query of a member that asks for the end also commits the start of all queues
-//! of this broker. Otherwise a rebalance before the first commit would skip messages.
+//! With `consume.start=REQUESTED`, a group begins when it subscribes, because its first query can come much later. The first
+//! query of a member that asks for the end also commits the start of all queues of this broker. Otherwise a rebalance before
+//! the first commit would skip messages.
 //!
 //! In a group with shared queues, the broker also names the offset that a client [would choose](GroupStarts::predict_choice).
 
@@ -28,7 +29,7 @@ use store::clock::now_millis;
 use store::queue::Bound;
 use store::{All, Queue, ReadError, ReadRequest, ReadResult, ReadStatus, Store};
 
-use crate::access::clients::RequestedStart;
+use crate::access::clients::{Consumers, RequestedStart};
 use crate::base::downloads;
 use crate::base::identity::Identity;
 use crate::base::limits::LimitExceeded;
@@ -80,6 +81,7 @@ pub(crate) struct GroupStarts {
     pub(crate) topics: Arc<TopicTable>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) offsets: Arc<Offsets>,
+    pub(crate) consumers: Arc<Consumers>,
     pub(crate) other_masters: Arc<OtherMasters>,
 }
 
@@ -114,8 +116,8 @@ impl GroupStarts {
         let StartQuery { group, topic, queue_id, requested } = query;
         let (elsewhere, coverage) = self.join_time_elsewhere(group, &topic.topic_name).await;
         let here = join_time(&self.offsets, &self.groups, group, &topic.topic_name);
-        let joined = here.into_iter().chain(elsewhere).min();
-        if query.commits_all_queues() && here.is_none() && (joined.is_some() || coverage == Coverage::AllBrokers) {
+        let joined = [here, elsewhere, self.subscribed_at(query)].into_iter().flatten().min();
+        if query.commits_all_queues() && here.is_none() && (elsewhere.is_some() || coverage == Coverage::AllBrokers) {
             self.commit_all_queues(query, joined).await?;
         }
         if let Some(position) = self.offsets.position(group, &topic.topic_name, *queue_id) {
@@ -140,6 +142,16 @@ impl GroupStarts {
             RequestedStart::Time | RequestedStart::Unknown if first >= end => Start::At(end),
             RequestedStart::Time | RequestedStart::Unknown => Start::ClientChooses,
         }
+    }
+
+    /// Returns when the group has subscribed to a topic with `consume.start=REQUESTED`.
+    fn subscribed_at(&self, StartQuery { group, topic, .. }: &StartQuery) -> Option<i64> {
+        if !starts_as_requested(&topic.attributes) {
+            return None;
+        }
+        let subscribed_at = self.consumers.subscribed_at(group, &topic.topic_name)?;
+        // Members stay connected while their group is deleted and recreated.
+        Some(self.groups.deletion(group).map_or(subscribed_at, |deletion| subscribed_at.max(deletion.time)))
     }
 
     /// Whether all messages of a queue were stored after the group had begun to consume the topic on this broker.
@@ -190,6 +202,10 @@ impl GroupStarts {
         }
         if !self.identity.role.is_slave() {
             commit_starts(&self.topics, &self.groups, &self.offsets, group, topic, &starts)?;
+            // Other brokers start the group at this time too.
+            if let Some((positions, time)) = self.offsets.positions(group, name).zip(joined) {
+                positions.backdate(time);
+            }
         }
         Ok(())
     }

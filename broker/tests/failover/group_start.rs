@@ -1,6 +1,6 @@
 //! Where a consumer group starts in a queue in which it has no offset.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use remoting::body::register::V5_0_0;
 use remoting::{Command, Language, RequestCode, ResponseCode};
@@ -20,14 +20,27 @@ const PULL: &str = "CONSUME_ACTIVELY";
 /// With these keys no message is recent.
 const NOTHING_IS_RECENT: &str = "accessMessageInMemoryMaxRatio=0\naccessMessageInMemoryHotRatio=0";
 const HOUR_MILLIS: i64 = 3_600_000;
+/// This version of a subscription does not tell when the client has subscribed.
+const NO_TIME: u64 = 100;
 
 /// Makes `client` a member of `group`.
 async fn join(client: &TestClient, group: &str, consume_type: &str, from_where: &str) {
+    client.ok(heartbeat(group, consume_type, from_where, NO_TIME)).await;
+}
+
+fn heartbeat(group: &str, consume_type: &str, from_where: &str, version: u64) -> Command {
     let id = format!("{consume_type} {from_where}");
     let mut body: Value = serde_json::from_slice(&requests::heartbeat(&id, group, &["T"]).body).unwrap();
     body["consumerDataSet"][0]["consumeType"] = consume_type.into();
     body["consumerDataSet"][0]["consumeFromWhere"] = from_where.into();
-    client.ok(requests::with_json(RequestCode::HEART_BEAT, &body)).await;
+    body["consumerDataSet"][0]["subscriptionDataSet"][0]["subVersion"] = version.into();
+    requests::with_json(RequestCode::HEART_BEAT, &body)
+}
+
+/// Returns the current time in ms, which is later than that of all stored messages.
+async fn next_millisecond() -> u64 {
+    tokio::time::sleep(Duration::from_millis(2)).await;
+    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap()
 }
 
 /// Returns a new member of `group` on a connection of its own.
@@ -284,10 +297,86 @@ async fn with_the_attribute_the_start_survives_a_failover() {
     cluster.create_topic(requested_topic(), [0]).await;
     let master = cluster.master().await;
     cluster.client(master).send("T", 1, "", "old").await;
+    next_millisecond().await;
     assert_eq!(start(&member(&cluster, master, "G", PUSH, LAST).await, "G", 0).await, Some(0));
     cluster.client(master).send("T", 1, "", "new").await;
     let failover = cluster.fail_over(Fault::Elect).await;
     assert_eq!(start(&member(&cluster, failover.new, "G", PUSH, LAST).await, "G", 1).await, Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_the_attribute_a_consumer_that_is_older_than_its_topic_gets_all_messages() {
+    let cluster = Cluster::builder().start().await;
+    let mut members = Vec::new();
+    for (group, consume_type) in [("Push", PUSH), ("Pull", PULL)] {
+        members.push((group, member(&cluster, 0, group, consume_type, LAST).await));
+    }
+    cluster.create_topic(requested_topic(), [0]).await;
+    cluster.client(0).send("T", 0, "", "first").await;
+    for (group, member) in &members {
+        assert_eq!(start(member, group, 0).await, Some(0), "{group}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_the_attribute_a_consumer_starts_at_its_subscription_although_its_heartbeats_are_late() {
+    let mut cluster = Cluster::builder().masters(2).start().await;
+    cluster.create_topic(requested_topic(), [0, 1]).await;
+    let send = async |cluster: &Cluster, body| {
+        for broker in [0, 1] {
+            cluster.client(broker).send("T", 0, "", body).await;
+        }
+        next_millisecond().await
+    };
+    let subscribed_at = send(&cluster, "old").await;
+    cluster.broker(0).kill();
+    cluster.broker(0).start().await;
+    let rebalanced_at = send(&cluster, "new").await;
+    cluster.create_topic(requested_topic(), [0, 1]).await;
+    let app = cluster.start_proxy(json!({})).await;
+    let client = app.client();
+    client.ok(heartbeat("G", PUSH, LAST, subscribed_at)).await;
+    eventually(async || cluster.client(0).members("G").await.is_ok()).await;
+    assert_eq!(start_of(&client, query("G", "T", 0).field("bname", "bk1")).await, Some(1), "through the proxy");
+
+    // A rebalance renews the version, so the second broker learns the time from the first one.
+    let first = TestClient::new(cluster.addr(0));
+    first.ok(heartbeat("H", PUSH, LAST, subscribed_at)).await;
+    assert_eq!(start(&first, "H", 0).await, Some(1));
+    let second = TestClient::new(cluster.addr(1));
+    second.ok(heartbeat("H", PUSH, LAST, rebalanced_at)).await;
+    assert_eq!(start(&second, "H", 0).await, Some(1), "on the second broker");
+
+    cluster.broker(1).freeze();
+    first.ok(heartbeat("I", PUSH, LAST, subscribed_at)).await;
+    assert_eq!(start(&first, "I", 0).await, Some(1), "while the other broker does not respond");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_the_attribute_a_failover_before_the_first_query_skips_nothing() {
+    let mut cluster = Cluster::replica_group().start().await;
+    cluster.create_topic(requested_topic(), [0]).await;
+    let master = cluster.client(cluster.master().await);
+    master.send("T", 0, "", "old").await;
+    let heartbeat = heartbeat("G", PUSH, LAST, next_millisecond().await);
+    master.ok(heartbeat.clone()).await;
+    master.send("T", 0, "", "new").await;
+    let failover = cluster.fail_over(Fault::Kill).await;
+    let member = TestClient::new(cluster.addr(failover.new));
+    member.ok(heartbeat).await;
+    assert_eq!(start(&member, "G", 0).await, Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_the_attribute_a_recreated_group_does_not_start_at_its_former_subscription() {
+    let cluster = Cluster::builder().start().await;
+    cluster.create_topic(requested_topic(), [0]).await;
+    let (admin, member) = (cluster.client(0), member(&cluster, 0, "G", PUSH, LAST).await);
+    admin.send("T", 0, "", "for the former group").await;
+    next_millisecond().await;
+    admin.ok(requests::delete_group("G")).await;
+    join(&member, "G", PUSH, LAST).await;
+    assert_eq!(start(&member, "G", 0).await, Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -174,6 +174,16 @@ impl Positions<'_> {
         Some(self.entry.lock()).filter(|entry| !entry.queues.is_empty()).map(|entry| entry.joined)
     }
 
+    /// Notes that the group has begun to consume the topic at `time` (ms since the epoch), unless it knows an earlier time.
+    pub(crate) fn backdate(&self, time: i64) {
+        let mut entry = self.entry.lock();
+        if entry.joined.time.is_some_and(|known| time < known) {
+            self.offsets.track(&mut entry);
+            entry.joined.time = Some(time);
+            self.offsets.mark_changed();
+        }
+    }
+
     /// Whether all messages of a queue arrived after the group had begun to consume the topic. The group then starts at
     /// the first of them. The queues that a new group finds are not such queues: there its client chooses the start.
     ///
