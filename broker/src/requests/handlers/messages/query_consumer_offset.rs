@@ -31,6 +31,7 @@ pub(super) const ROUTE: Route = Route {
             topics: parts.topics.clone(),
             groups: parts.groups.clone(),
             offsets: parts.offsets.clone(),
+            consumers: parts.clients.consumers.clone(),
             other_masters: parts.logical.other_masters.clone(),
         };
         Arc::new(QueryConsumerOffset {
