@@ -124,7 +124,7 @@ impl Deleter {
         }
         let _running = self.topics.deletion_lock.running.lock();
         let deletion = self.topics.deletion_lock.exclusive(|| Targets { topics: BTreeSet::new(), groups });
-        self.groups.forget_members(&deletion.targets.groups);
+        self.groups.delete_members(&deletion.targets.groups);
         self.popper.forget(&deletion.targets);
         self.forget_progress(&deletion.targets);
         Ok(self.offsets.persist()?)

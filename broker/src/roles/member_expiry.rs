@@ -56,7 +56,7 @@ impl MemberExpiry {
     /// Returns the member groups of which this broker has anything.
     fn member_groups(&self) -> BTreeSet<String> {
         let Deleter { groups, offsets, topics, .. } = &self.deleter;
-        let mut found = BTreeSet::from_iter(groups.member_groups());
+        let mut found = groups.member_groups();
         let mut add = |group: &str| found.extend(parent_of(group).map(|_| group.to_owned()));
         offsets.pairs().iter().for_each(|(group, _)| add(group));
         for topic in topics.snapshot() {

@@ -117,7 +117,8 @@ impl Service {
         if session.profile().membership(group).is_none_or(|known| known.member != member) {
             session.update(|profile| {
                 let known = profile.membership(group).cloned();
-                profile.join(Membership { member, ..known.unwrap_or_else(|| Membership::new(group, client_type)) });
+                let membership = known.unwrap_or_else(|| Membership::new(group, client_type));
+                profile.join(Membership { member, version: store::clock::now_millis(), ..membership });
             })?;
         }
         self.register_with(caller, session, broker).await

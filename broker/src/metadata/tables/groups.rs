@@ -90,6 +90,9 @@ impl Groups {
         for (name, group) in groups.iter_mut().filter(|(name, group)| group.settings.is_some() && is_own(name)) {
             group.created_at = Some(created_at.get(name).copied().unwrap_or_else(now_millis));
         }
+        for (name, time) in created_at.into_iter().filter(|(name, _)| parent_of(name).is_some()) {
+            groups.entry(name).or_default().created_at = Some(time);
+        }
         for name in names::INITIAL_GROUPS {
             let settings = &mut groups.entry(name.to_owned()).or_default().settings;
             settings.get_or_insert_with(|| Arc::new(SubscriptionGroupConfig::named(name)));

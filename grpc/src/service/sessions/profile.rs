@@ -40,7 +40,8 @@ pub(in crate::service) struct Membership {
     pub member: Option<MemberId>,
     /// `None` until the client sends its settings.
     pub subscriptions: Option<Vec<Subscription>>,
-    /// When it was created (ms since the epoch). Brokers keep the newest subscriptions of a group.
+    /// When it was created (ms since the epoch). Brokers keep the newest subscriptions of a group, and a new
+    /// member group starts at this time.
     pub version: i64,
 }
 

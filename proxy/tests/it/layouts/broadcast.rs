@@ -103,7 +103,7 @@ async fn lag(site: &Site) -> i64 {
     text.lines().find_map(|line| line.strip_prefix("Consume Diff Total: ")?.parse().ok()).unwrap_or(0)
 }
 
-/// Returns the member groups that a broker's offsets, topics or queue directories name.
+/// Returns the member groups that a broker's offsets, topics, queue directories or file of groups name.
 async fn member_groups(site: &Site, broker: usize) -> BTreeSet<String> {
     let mut text = String::new();
     for code in [RequestCode::GET_ALL_CONSUMER_OFFSET, RequestCode::GET_ALL_TOPIC_CONFIG] {
@@ -111,6 +111,7 @@ async fn member_groups(site: &Site, broker: usize) -> BTreeSet<String> {
     }
     let queues = std::fs::read_dir(site.store(broker).join("consumequeue")).unwrap();
     text.extend(queues.map(|entry| entry.unwrap().file_name().into_string().unwrap()));
+    text += &std::fs::read_to_string(site.store(broker).join("config/subscriptionGroup.json")).unwrap_or_default();
     text.split(MEMBER_OF_G).skip(1).map(|rest| rest[..16].to_owned()).collect()
 }
 
@@ -328,6 +329,57 @@ async fn a_member_of_an_empty_topic_skips_nothing_after_a_crash() {
     site.broker(0).start().await;
     site.client(0).send("T", 0, "", "later").await;
     member.consume(&["before", "later"]).await;
+}
+
+in_every_layout!(a_member_keeps_its_start_across_restarts_before_its_first_receive: direct Direct, proxy Proxy);
+async fn a_member_keeps_its_start_across_restarts_before_its_first_receive(layout: Layout) {
+    let mut site = start(layout, two_masters(), "NORMAL").await;
+    // These clients send no further settings, so a new session cannot tell when they have started.
+    let _early = Member::join(&site, "early").await;
+    site.client(0).send("T", 0, "", "first").await;
+    site.broker(0).stop().await;
+    site.broker(0).start().await;
+    site.wait_for_registration("T", 2).await;
+    let _late = Member::join(&site, "late").await;
+    for broker in site.all() {
+        site.client(broker).send("T", 0, "", &broker_name(broker)).await;
+    }
+    for broker in site.all() {
+        site.broker(broker).kill();
+        site.broker(broker).start().await;
+    }
+    site.wait_for_registration("T", 2).await;
+    if site.proxy.is_some() {
+        site.proxy = Some(site.start_proxy(json!({"grpcClientConsumerMinLongPollingTimeoutMillis": 0})).await);
+    }
+    Member::join(&site, "early").await.consume(&["bk1", "bk2", "first"]).await;
+    Member::join(&site, "late").await.consume(&["bk1", "bk2"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_keeps_its_start_across_a_failover_before_its_first_receive() {
+    let mut site = start(Layout::Proxy, Cluster::replica_group(), "NORMAL").await;
+    let _former_connection = Member::join(&site, "a").await;
+    site.master_client().await.send("T", 0, "", "before").await;
+    site.fail_over(Fault::Kill).await;
+    site.master_client().await.send("T", 0, "", "later").await;
+    site.proxy = Some(site.start_proxy(json!({"grpcClientConsumerMinLongPollingTimeoutMillis": 0})).await);
+    Member::join(&site, "a").await.consume(&["before", "later"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_starts_while_its_broker_is_down_skips_nothing() {
+    let mut site = Site::start(Layout::Proxy, Cluster::builder(), json!({})).await;
+    site.create_topic(topic("T", "NORMAL"), [0]).await;
+    site.client(0).ok(requests::create_group("G", r#","attributes":{"+consume.mode":"BROADCAST"}"#)).await;
+    site.client(0).send("T", 0, "", "old").await;
+    // The proxy caches the group for this client.
+    let _other = Member::join(&site, "other").await;
+    site.broker(0).kill();
+    let member = Member::join(&site, "a").await;
+    site.broker(0).start().await;
+    site.client(0).send("T", 0, "", "new").await;
+    member.consume(&["new"]).await;
 }
 
 in_every_layout!(running_clients_follow_a_change_of_the_mode);

@@ -1,8 +1,9 @@
 //! The member groups of a group with `consume.mode=BROADCAST`.
 //!
-//! A member group has no entry in the table. It exists while its parent broadcasts, and has the parent's current
-//! settings. So no list shows it, and no file or replica has to follow its clients.
+//! A member group has no settings in the table. It exists while its parent broadcasts, and has the parent's current
+//! settings. So no list shows it. Its entry in the table has only the time of its creation, which is where it starts.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -11,7 +12,7 @@ use remoting::attributes::{BROADCAST, CONSUME_MODE, is_broadcast};
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use store::clock::now_millis;
 
-use super::Groups;
+use super::{Group, Groups, names_in};
 use crate::base::limits;
 use crate::metadata::tables::attributes::AttributeError;
 
@@ -28,9 +29,38 @@ impl Groups {
         self.table.read().get(name).and_then(|group| group.settings.as_deref()).is_some_and(is_broadcast)
     }
 
-    /// Returns the member groups that this process has seen and not forgotten.
-    pub(crate) fn member_groups(&self) -> Vec<String> {
-        self.members.lock().keys().cloned().collect()
+    /// Returns the member groups that this process has seen and not forgotten, and those that the table has.
+    pub(crate) fn member_groups(&self) -> BTreeSet<String> {
+        let mut names: BTreeSet<_> = self.members.lock().keys().cloned().collect();
+        let table = self.table.read();
+        let started = table.iter().filter(|(_, group)| group.settings.is_none() && group.created_at.is_some());
+        names.extend(started.map(|(name, _)| name.clone()));
+        names
+    }
+
+    /// Returns when this process first saw a member group, unless the table has the group's start.
+    pub(crate) fn unrecorded_member_start(&self, name: &str) -> Option<i64> {
+        let created_at = self.members.lock().get(name)?.created_at;
+        self.table.read().get(name).is_none_or(|group| group.created_at.is_none()).then_some(created_at)
+    }
+
+    /// Adds the start of a member group to the table, unless it has one. Only a master may call this.
+    pub(crate) fn record_member_start(&self, name: &str, time: i64) {
+        self.table.write().update(name, |group, _| {
+            let group = group.unwrap_or_default();
+            Some(Group { created_at: group.created_at.or(Some(time)), ..group })
+        });
+    }
+
+    /// Removes member groups from the table, and forgets them. A client that returns starts again.
+    pub(crate) fn delete_members(&self, names: &BTreeSet<String>) {
+        self.forget_members(names);
+        let mut table = self.table.write();
+        for name in names {
+            if table.get(name).is_some_and(|group| group.settings.is_none()) {
+                table.remove(name);
+            }
+        }
     }
 
     /// Returns the time of the latest heartbeat, pop or notification of a member group.
@@ -38,7 +68,7 @@ impl Groups {
         Some(self.members.lock().get(name)?.used_at)
     }
 
-    /// Forgets the start of member groups. A client that returns starts again.
+    /// Forgets what this process knows of member groups. The table stays as it is.
     pub(crate) fn forget_members<'a>(&self, names: impl IntoIterator<Item = &'a String>) {
         let mut members = self.members.lock();
         names.into_iter().for_each(|name| _ = members.remove(name));
@@ -64,7 +94,7 @@ impl Groups {
             known.used_at = Instant::now();
             return Some(settings);
         }
-        let ordinary = self.table.read().len();
+        let ordinary = names_in(&self.table.read()).count();
         let mut members = self.members.lock();
         let groups = ordinary + members.len();
         if !self.has_room_beside(groups) {
