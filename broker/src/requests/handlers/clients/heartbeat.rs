@@ -19,6 +19,7 @@ use crate::access::clients::{Client, ClientThreading, Clients, Subscriptions};
 use crate::access::users::Users;
 use crate::base::limits::{CLIENT_ID, GROUPS_OF_CLIENT, LimitExceeded, decode_body};
 use crate::base::message::refusal::Refusal;
+use crate::consume::member_start::MemberStarts;
 use crate::consume::pop::Popper;
 use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::stats::{Counter, Stats, now_millis};
@@ -47,6 +48,11 @@ pub(super) const ROUTE: Route = Route {
             stats: parts.stats.clone(),
             popper: parts.popper.clone(),
             shared_groups: parts.shared_groups().clone(),
+            member_starts: MemberStarts {
+                identity: parts.identity.clone(),
+                groups: parts.groups.clone(),
+                state_log: parts.state_log().cloned(),
+            },
             fingerprints: Mutex::default(),
         })
     },
@@ -74,6 +80,7 @@ struct Heartbeat {
     stats: Arc<Stats>,
     popper: Arc<Popper>,
     shared_groups: Arc<SharedGroups>,
+    member_starts: MemberStarts,
     /// The last fingerprint of each group's subscriptions.
     fingerprints: Mutex<HashMap<String, i32>>,
 }
@@ -122,6 +129,7 @@ impl Heartbeat {
         let subscriptions = if without_sub { Subscriptions::Unchanged } else { Subscriptions::Given };
         let notify = group.notify_consumer_ids_changed_enable;
         self.clients.consumers.try_register(client, data, subscriptions, notify, now_millis())?;
+        self.member_starts.record(data);
         // Clients can invent any number of light groups and member groups.
         let is_kept = !is_lmq(&data.group_name) && parent_of(&data.group_name).is_none();
         let before = is_kept.then(|| self.fingerprints.lock().insert(data.group_name.clone(), fingerprint)).flatten();
