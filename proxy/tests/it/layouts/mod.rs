@@ -29,6 +29,7 @@ mod model;
 mod namespaces;
 mod order;
 mod outages;
+mod poison;
 mod receives;
 mod retirement;
 mod site;
