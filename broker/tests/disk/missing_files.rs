@@ -82,10 +82,13 @@ async fn the_error_for_a_missing_newest_file_names_a_remedy_that_moves_groups_ba
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn doctor_and_the_metrics_report_a_missing_middle_file() {
+async fn check_doctor_and_the_metrics_report_a_missing_middle_file() {
     let mut cluster = stopped_broker(60).await;
     let file = damage::files(&cluster.store(0).join("commitlog")).remove(1);
     fs::remove_file(&file).unwrap();
+    let checked = Command::new(binary("store-ctl")).arg("check").arg(cluster.store(0)).output().unwrap();
+    assert!(text(&checked).contains("log files are missing between"), "{checked:?}");
+    assert_eq!(checked.status.code(), Some(1), "{checked:?}");
     cluster.broker(0).start().await;
     assert_eq!((findings(&cluster, 0, "commitlog").await, unrepaired(&cluster, 0).await), (1, 1));
     let report = cluster.mqadmin().exits(3, "doctor").await.stdout;

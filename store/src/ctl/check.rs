@@ -125,7 +125,8 @@ pub(super) fn check_with_progress(
     for pair in &gaps {
         writeln!(out, "log files are missing between {} and {}", pair[0].path.display(), pair[1].path.display())?;
     }
-    // Entries of expired records, and of records in missing files, are no errors.
+    found.errors += gaps.len();
+    // Entries of expired records are no errors. Those of records in missing files count once, as their gap.
     let is_checked = |phys: i64| {
         checked.contains(&phys) && !gaps.iter().any(|pair| (pair[0].end()..pair[1].base).contains(&(phys as u64)))
     };
