@@ -205,24 +205,43 @@ fn commands_for_whole_directories_check_each_link_below_them() {
 /// dpkg would replace or delete the target.
 #[test]
 #[cfg(target_os = "linux")]
-fn the_debian_package_is_not_upgraded_or_removed_through_a_link() {
-    // The script compares the names of users, and Linux systems have one with this id.
+fn the_debian_package_accepts_the_same_links_as_the_commands() {
+    // Linux systems have a user with this id, whose group has it too.
     const NOBODY: u32 = 65534;
+    const OPERATOR: u32 = 3001;
     let Some(host) = Host::new() else { return };
     fs::create_dir_all(host.path("etc/ferromq")).unwrap();
-    host.create("account/own", "", NOBODY, 0o600);
-    host.link("account/link", "root/file", NOBODY);
+    for (directory, mode) in [("open", 0o777), ("sticky", 0o1777), ("group", 0o775)] {
+        fs::create_dir(host.path(directory)).unwrap();
+        chown(host.path(directory), Some(0), Some(NOBODY)).unwrap();
+        fs::set_permissions(host.path(directory), Permissions::from_mode(mode)).unwrap();
+        host.create(&format!("{directory}/file"), "", 0, 0o600);
+    }
+    host.create("sticky/own", "", ACCOUNT, 0o600);
+    host.create("account/of-root", "", 0, 0o600);
+    host.link("account/link", "root/file", ACCOUNT);
     for (target, owner, is_accepted) in [
         ("root/file", 0, true),
-        ("account/own", NOBODY, true),
-        ("root/file", NOBODY, false),
-        ("root/missing", NOBODY, false),
+        ("root/file", OPERATOR, true),
+        ("root/file", ACCOUNT, false),
+        ("root/missing", ACCOUNT, false),
         ("account/link", 0, false),
+        ("account/of-root", ACCOUNT, true),
+        ("account/missing/file", ACCOUNT, true),
+        ("open/file", ACCOUNT, true),
+        ("sticky/file", ACCOUNT, false),
+        ("sticky/own", ACCOUNT, true),
+        ("group/file", NOBODY, true),
+        ("group/file", ACCOUNT, false),
     ] {
         host.link("etc/ferromq/broker.conf", target, owner);
         let mut script = Command::new("sh");
-        script.arg(workspace().join("packaging/deb/control/prerm")).arg("upgrade");
-        let output = script.env("DPKG_ROOT", host.0.path()).env_remove("SUDO_USER").output().unwrap();
+        script.arg(workspace().join("packaging/deb/control/prerm")).arg("upgrade").env("DPKG_ROOT", host.0.path());
+        let output = script.env("SUDO_UID", OPERATOR.to_string()).output().unwrap();
         assert_eq!(output.status.success(), is_accepted, "{target} {owner}: {output:?}");
+        // The command checks the links before it finds that the directory is no store.
+        let output = host.command("store-ctl export etc").env("SUDO_UID", OPERATOR.to_string()).output().unwrap();
+        let is_refused = String::from_utf8_lossy(&output.stderr).contains(REFUSAL);
+        assert_eq!(is_refused, !is_accepted, "{target} {owner}: {output:?}");
     }
 }
