@@ -1,15 +1,20 @@
 //! The list of brokers with their load.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use admin::brokers::{DayTotals, RequestQueue, RuntimeStats, TimerStats};
 use admin::{Broker, Error, PerBroker, Replicas, Target, time};
 use config::setup::is_loopback;
 use rustix::io::Errno;
+use tokio::net::TcpStream;
 
 use super::watch::{INTERVAL, repeat};
 use super::{UNKNOWN, or_unknown};
 use crate::{Command, Context, Failure, Opt, Out, java};
+
+/// A host accepts or refuses a connection to its loopback address at once, unless the listener is overloaded.
+const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) const CLUSTER_LIST: Command =
     Command::query("clusterList", "Lists the brokers with their version, load and disk usage", |context| {
@@ -34,10 +39,11 @@ async fn list(context: &Context) -> Result<(), Failure> {
         if context.has("m") { print_totals(out, &outcomes) } else { print_load(out, &outcomes) }
     })?;
     // The health check of a name server's container lists the brokers, and cannot reach their loopback addresses.
-    if !outcomes.failures().all(|(broker, error)| {
-        has_no_listener(error) && broker.address.rsplit_once(':').is_some_and(|(host, _)| is_loopback(host))
-    }) {
-        return Failure::unless_complete(&outcomes);
+    for (broker, error) in outcomes.failures() {
+        let is_on_loopback = broker.address.rsplit_once(':').is_some_and(|(host, _)| is_loopback(host));
+        if !(is_on_loopback && matches!(error, Error::Unreachable { .. }) && has_no_listener(&broker.address).await) {
+            return Failure::unless_complete(&outcomes);
+        }
     }
     for (broker, error) in outcomes.failures() {
         context.warn(format_args!("{error}. {} is down, or its loopback address belongs to another host", broker.name));
@@ -46,11 +52,13 @@ async fn list(context: &Context) -> Result<(), Failure> {
 }
 
 /// After a timeout or a failed handshake something listens, and is not healthy. A host without IPv6 has no address `::1`.
-fn has_no_listener(error: &Error) -> bool {
-    let Error::Unreachable { cause, .. } = error else { return false };
-    [Errno::CONNREFUSED, Errno::ADDRNOTAVAIL, Errno::NETUNREACH, Errno::AFNOSUPPORT]
-        .iter()
-        .any(|errno| cause.contains(&errno.to_string()))
+/// [`Error::Unreachable`] has its cause only as text, so this function connects again.
+async fn has_no_listener(address: &str) -> bool {
+    let Ok(Err(error)) = tokio::time::timeout(LOOPBACK_TIMEOUT, TcpStream::connect(address)).await else {
+        return false;
+    };
+    let causes = [Errno::CONNREFUSED, Errno::ADDRNOTAVAIL, Errno::NETUNREACH, Errno::AFNOSUPPORT];
+    Errno::from_io_error(&error).is_some_and(|errno| causes.contains(&errno))
 }
 
 fn print_totals(out: &mut Out, outcomes: &PerBroker<RuntimeStats>) {
