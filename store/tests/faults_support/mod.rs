@@ -306,6 +306,18 @@ pub fn made(clean: bool) -> (Dir, Vec<Message>) {
 ///
 /// `next` has the next offset of queues for which it does not follow from `whole`.
 pub fn check(what: &str, dir: &Dir, whole: &[Message], gone: &[Message], next: &[(&str, i32, i64)]) {
+    check_with_fault(what, dir, whole, gone, next, None);
+}
+
+/// As [`check`]. With a `fault`, `store-ctl check` must report one error, which has this text.
+pub fn check_with_fault(
+    what: &str,
+    dir: &Dir,
+    whole: &[Message],
+    gone: &[Message],
+    next: &[(&str, i32, i64)],
+    fault: Option<&str>,
+) {
     let mut whole = whole.to_vec();
     let mut queues: BTreeMap<(String, i32), i64> = BTreeMap::new();
     for message in whole.iter().chain(gone) {
@@ -368,7 +380,12 @@ pub fn check(what: &str, dir: &Dir, whole: &[Message], gone: &[Message], next: &
         assert_eq!(messages(&store), whole, "{what}, life {life}: after the new messages");
         store.close();
         drop(store);
-        assert_eq!(dir.complaints(), None, "{what}, life {life}");
+        match (dir.complaints(), fault) {
+            (Some(text), Some(fault)) => {
+                assert!(text.contains(fault) && text.trim_end().ends_with("errors=1"), "{what}, life {life}: {text}")
+            }
+            (complaints, fault) => assert_eq!(complaints.as_deref(), fault, "{what}, life {life}"),
+        }
     }
 }
 

@@ -4,7 +4,9 @@
 use std::fs;
 use std::path::Path;
 
-use crate::faults_support::{Dir, LOG_FILE, Message, QUEUE_FILE, check, invert, made, messages, overwrite, zero};
+use crate::faults_support::{
+    Dir, LOG_FILE, Message, QUEUE_FILE, check, check_with_fault, invert, made, messages, overwrite, zero,
+};
 use store::record::RecordView;
 
 /// Returns a cleanly closed and a killed store, each with its messages.
@@ -128,7 +130,8 @@ fn a_missing_log_file() {
             fs::remove_file(dir.log_file(base)).unwrap();
             let (gone, whole): (Vec<_>, Vec<_>) =
                 known.iter().cloned().partition(|message| message.phys / LOG_FILE * LOG_FILE == base);
-            check(&format!("no log file {base}, {end}"), &dir, &whole, &gone, &[("Quiet", 0, 130)]);
+            let fault = (base > 0).then_some("log files are missing between");
+            check_with_fault(&format!("no log file {base}, {end}"), &dir, &whole, &gone, &[("Quiet", 0, 130)], fault);
         }
     }
 }
