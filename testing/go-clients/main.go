@@ -2,6 +2,7 @@
 //
 //	scenarios NAME[,NAME...] --namesrv ADDR --broker ADDR [--parallel N] [--KEY VALUE ...]
 //	scenarios list
+//	scenarios member NAME NAMESRV JOURNAL
 //
 // Each scenario prints exactly one line "VERDICT NAME PASS|FAIL details". The exit code is 0 if all passed, 1
 // if one failed, 2 if the arguments are wrong. "core" stands for all scenarios that need only the two servers
@@ -42,6 +43,10 @@ func part(name string, body func(*run) string) {
 
 func main() {
 	rlog.SetLogLevel("warn")
+	if len(os.Args) == 5 && os.Args[1] == "member" {
+		runMember(os.Args[2], os.Args[3], os.Args[4])
+		return
+	}
 	registerSend()
 	registerPush()
 	registerOrder()

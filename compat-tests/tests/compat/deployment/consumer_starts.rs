@@ -42,7 +42,7 @@ impl ConsumerStart {
 #[ignore = "slow"]
 fn no_new_consumer_waits_for_a_heartbeat() {
     for client in CLIENTS {
-        client.classes();
+        client.build();
     }
     let results = on_each_implementation(measure);
     let header = "client,filter,server,starts,median,90 %,99 %,longest,over 5 s,rejected pulls,waited for a heartbeat";

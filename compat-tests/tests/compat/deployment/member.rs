@@ -1,4 +1,4 @@
-//! Runs `Member.java` and `GrpcMember.java`: application processes with consumers of one client.
+//! Runs `Member.java`, `GrpcMember.java` and `member.go`: application processes with consumers of one client.
 //!
 //! The arguments are the member's name, its name server or endpoint, the topic and the journal. A command is a line of
 //! words that tabs separate:
@@ -6,25 +6,31 @@
 //! - `start GROUP CONSUMER POSITION FILTER_TYPE FILTER BROKER`. The position is `first`, `last` or Unix milliseconds.
 //!   Until a second member joins, the consumer takes only the queues of `BROKER`, unless that is `*`. The consumer
 //!   `JavaPushWithoutHeartbeat` omits the heartbeat of its first rebalance, as the client does while another one is under way.
-//! - `worker ID GROUP TOPIC LISTENER_MILLIS` starts a push consumer whose shutdown waits for its listener. The journal and
-//!   `stop` name it by its id instead of its group. After `hang`, the listeners of all workers never return.
+//! - `worker ID GROUP TOPIC[:TAGS],... LISTENER [KEY=NUMBER...]` starts a push consumer whose shutdown waits for its
+//!   listener. `Worker.java` has the keys. The journal and the other commands name a worker by its id instead of its group.
+//!   A Go process has one worker, and no other consumer.
+//! - `listener ID LISTENER` changes a worker's listener. That is the milliseconds for each message, `fail`, `fail-first`
+//!   (only a message's first attempt), `hang`, or `hang-once` (only in the next message). A hang lasts until the next change.
+//!   `hang` alone applies to all workers of a JVM. A body that begins with `poison` ends the process.
+//! - `suspend ID` and `resume ID` call these methods of a worker.
 //! - `producer GROUP TOPIC` starts the process's transactional producer, and `transaction TOPIC BODY` sends a half message
 //!   with it. The producer commits only those transactions whose body does not begin with the member's name.
 //! - `stop GROUP` shuts one consumer down. `exit` shuts all of them down, and ends the process.
 //!
 //! All members append to one journal, so its lines are in the order of their events: `MILLIS MEMBER WORD GROUP TEXT`.
 //! The words are `READY`, `STARTING`, `STARTED`, `CONSUMED` with the body, `HANGING`, `STOPPED` and `FAILED`.
+//! A worker's listener also writes `REJECTED`, `HUNG` and `DYING` with the body.
 //! `PREPARED` has the body of a half message in place of the group.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::ChildStdin;
+use std::process::{ChildStdin, Command};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
-use compat_tests::harness::maven;
+use compat_tests::harness::{go, maven};
 use test_support::LoggedProcess;
 use test_support::java::{ClassPath, Java};
 
@@ -64,24 +70,33 @@ pub(super) enum Client {
     V4_9,
     V5_5,
     Grpc,
+    Go,
 }
 
 impl Client {
-    pub(super) const ALL: [Client; 3] = [Client::V4_9, Client::V5_5, Client::Grpc];
+    pub(super) const JAVA: [Client; 3] = [Client::V4_9, Client::V5_5, Client::Grpc];
 
     pub(super) fn name(self) -> &'static str {
         match self {
             Client::V4_9 => "4.9.8",
             Client::V5_5 => "5.5.0",
             Client::Grpc => "gRPC",
+            Client::Go => "Go",
         }
     }
 
     /// Builds the program if it has changed.
-    pub(super) fn classes(self) -> ClassPath {
+    pub(super) fn build(self) {
         match self {
-            Client::V4_9 | Client::V5_5 => maven::scenarios(self.name()),
+            Client::Go => drop(go::program()),
+            _ => drop(self.classes()),
+        }
+    }
+
+    fn classes(self) -> ClassPath {
+        match self {
             Client::Grpc => maven::grpc_program("GrpcMember", &maven::grpc_client(), &maven::grpc_client()),
+            _ => maven::scenarios(self.name()),
         }
     }
 }
@@ -101,7 +116,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    /// Starts a JVM without a consumer. The client writes its logs below `directory`.
+    /// Starts a process without a consumer. The client writes its logs below `directory`.
     pub(super) fn spawn(
         instance: &str,
         client: Client,
@@ -113,18 +128,24 @@ impl Member {
         let name = format!("{instance}-{}", client.name());
         let home = directory.join(&name);
         std::fs::create_dir(&home).unwrap();
+        if client == Client::Go {
+            let mut command = Command::new(go::program());
+            command.args(["member", &name, &server.to_string()]).arg(directory.join(JOURNAL_FILE)).env("HOME", &home);
+            let (process, input, _) = LoggedProcess::start_piped(&name, command, &home.join("output"));
+            return Member { name, client, process, input };
+        }
         let mut options = Java::options_for(client.name(), &home);
         options.extend(JVM_OPTIONS.map(str::to_owned));
         if cpus == Cpus::One {
             options.push("-XX:ActiveProcessorCount=1".to_owned());
         }
         let java = match client {
-            Client::V4_9 | Client::V5_5 => Java::short(&client.classes(), "compat.Member", &options),
             // A class archive cannot have a directory in its class path.
             Client::Grpc => {
                 options.extend(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"].map(str::to_owned));
                 Java::long(&client.classes(), "GrpcMember", &options)
             }
+            _ => Java::short(&client.classes(), "compat.Member", &options),
         };
         let java = java.arguments([&name, &server.to_string(), topic]).arguments([directory.join(JOURNAL_FILE)]);
         let (process, input) = LoggedProcess::start_java_with_input(&name, java.directory(&home), &home.join("output"));

@@ -7,6 +7,7 @@
 //! | `DEPLOYMENT_SERVERS=FerroMq` | runs only `FerroMq` or only `Java` |
 
 mod consumer_starts;
+mod differential;
 mod member;
 mod one_cpu;
 mod plan;

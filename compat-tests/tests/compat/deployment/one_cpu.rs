@@ -30,7 +30,7 @@ struct Application {
 
 impl Application {
     async fn start(name: &str, client: Client, queues_per_broker: i32) -> Application {
-        client.classes();
+        client.build();
         let builder = servers::builder(ServerKind::FerroMq).masters(FIRST_BROKERS.len());
         let cluster = builder.keys("enablePropertyFilter=true\naccessMessageInMemoryMaxRatio=0").start().await;
         cluster.create_topic(create_topic(TOPIC, queues_per_broker), FIRST_BROKERS).await;

@@ -73,8 +73,8 @@ pub(super) struct Run<'p> {
 
 impl Run<'_> {
     pub(super) async fn execute(kind: ServerKind, plan: &Plan, directory: PathBuf) -> Outcome {
-        for client in Client::ALL {
-            client.classes();
+        for client in Client::JAVA {
+            client.build();
         }
         let cluster = servers::start(kind).await;
         let (_proxy, proxy) = servers::start_proxy(kind, &cluster).await;
@@ -259,7 +259,7 @@ impl Run<'_> {
         let relay = Relay::new(&name, &self.directory.join(REQUESTS_FILE));
         let brokers = Vec::from_iter(self.cluster.all().map(|broker| self.cluster.addr(broker)));
         let name_server = relay.relay_cluster(self.cluster.name_server_addr(), &brokers);
-        let members = Client::ALL.map(|client| {
+        let members = Client::JAVA.map(|client| {
             let server = if client == Client::Grpc { relay.relay_port(self.proxy) } else { name_server };
             Member::spawn(&name, client, cpus, server, &topic(), &self.directory)
         });

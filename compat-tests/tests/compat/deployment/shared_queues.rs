@@ -51,7 +51,7 @@ struct Results {
 #[ignore = "slow"]
 fn a_stuck_member_delays_only_the_messages_that_it_holds() {
     for client in CLIENTS {
-        client.classes();
+        client.build();
     }
     let results = on_each_implementation(async |kind| {
         let mut application = Application::start(kind, log_directory("shared-queues", kind)).await;

@@ -45,7 +45,6 @@ import org.apache.rocketmq.common.message.MessageQueue;
  */
 public final class Member {
     private static final long PROCESSING_MILLIS = 20;
-    private static final int WORKER_THREADS = 8;
     /** A rebalance ends within this time, and the next periodic heartbeat comes after it. */
     private static final long HEARTBEAT_BLOCK_MILLIS = 15_000;
 
@@ -54,7 +53,7 @@ public final class Member {
     private final String topic;
     private final OutputStream journal;
     private final Map<String, AutoCloseable> clients = new ConcurrentHashMap<>();
-    private volatile boolean isHanging;
+    private final Map<String, Worker> workers = new ConcurrentHashMap<>();
     private volatile TransactionMQProducer transactionalProducer;
 
     private Member(String[] args) throws IOException {
@@ -72,7 +71,12 @@ public final class Member {
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line; (line = input.readLine()) != null;) {
             String[] words = line.split("\t");
-            threads.execute(() -> member.execute(words));
+            if (words[0].matches("listener|suspend|resume")) {
+                // A later command must not overtake these.
+                member.execute(words);
+            } else {
+                threads.execute(() -> member.execute(words));
+            }
         }
         Runtime.getRuntime().halt(0);
     }
@@ -105,8 +109,20 @@ public final class Member {
                     record("STARTED", words[1], "-");
                     break;
                 case "worker":
-                    clients.put(words[1], startWorker(words[1], words[2], words[3], Long.parseLong(words[4])));
+                    Worker worker = new Worker(nameServer, words, (word, text) -> record(word, words[1], text));
+                    workers.put(words[1], worker);
+                    worker.start();
+                    clients.put(words[1], worker);
                     record("STARTED", words[1], "-");
+                    break;
+                case "listener":
+                    workers.get(words[1]).listen(words[2]);
+                    break;
+                case "suspend":
+                    workers.get(words[1]).consumer.suspend();
+                    break;
+                case "resume":
+                    workers.get(words[1]).consumer.resume();
                     break;
                 case "producer":
                     clients.put(words[1], startProducer(words[1], words[2]));
@@ -117,7 +133,7 @@ public final class Member {
                     record("PREPARED", words[2], "-");
                     break;
                 case "hang":
-                    isHanging = true;
+                    workers.values().forEach(each -> each.listen("hang"));
                     record("HANGING", "-", "-");
                     break;
                 case "stop":
@@ -162,28 +178,6 @@ public final class Member {
                 return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
             });
         }
-        Startup.run(consumer, consumer::start);
-        return consumer::shutdown;
-    }
-
-    /** Starts a concurrent push consumer whose listener takes some time, and whose shutdown waits for that listener. */
-    private AutoCloseable startWorker(String id, String group, String workerTopic, long listenerMillis) throws MQClientException {
-        DefaultMQPushConsumer consumer = new DefaultMQPushConsumer(group);
-        consumer.setNamesrvAddr(nameServer);
-        consumer.setInstanceName(id);
-        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-        consumer.setConsumeThreadMin(WORKER_THREADS);
-        consumer.setAwaitTerminationMillisWhenShutdown(Startup.TIMEOUT_MILLIS);
-        consumer.subscribe(workerTopic, "*");
-        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
-            try {
-                Thread.sleep(isHanging ? Long.MAX_VALUE : listenerMillis);
-            } catch (InterruptedException e) {
-                return ConsumeConcurrentlyStatus.RECONSUME_LATER;
-            }
-            record("CONSUMED", id, new String(messages.get(0).getBody(), StandardCharsets.UTF_8));
-            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
-        });
         Startup.run(consumer, consumer::start);
         return consumer::shutdown;
     }
