@@ -28,7 +28,7 @@ const fn orders(count: usize) -> Step {
 
 fn losses() -> Vec<Plan> {
     let hanging = MemberSpec { listener: Listener::Hangs, ..NEW };
-    let busy = MemberSpec { listener: Listener::Takes(Duration::from_millis(50)), ..NEW };
+    let busy = MemberSpec { listener: Listener::Takes(Duration::from_millis(150)), ..NEW };
     vec![
         case(
             "added-tag",
@@ -81,7 +81,10 @@ fn stalls() -> Vec<Plan> {
         case(
             "reads-from-slave",
             Settings { is_cold: true, ..pair },
-            &[&[orders(600), Start(lagging), wait(4), Share, wait(2), Listen(0, Listener::HEALTHY), ExpectAll]],
+            &[
+                &[orders(800), Start(lagging), Start(lagging), wait(4), Share, wait(5), UpdateSlave, wait(5)],
+                &[Listen(0, Listener::HEALTHY), Listen(1, Listener::HEALTHY), ExpectAll],
+            ],
         ),
         case(
             "stopped-slave",
@@ -127,13 +130,13 @@ fn misjudged_members() -> Vec<Plan> {
             &[
                 &[Share, Start(MemberSpec { options: &["heartbeatMillis=30000"], ..OLD })],
                 &[Start(subclass); 3],
-                &[StartTraffic, ExpectProgress, Restart, wait(35), ExpectOnce(100)],
+                &[StartTraffic, ExpectProgress, Restart, wait(5), ExpectOnce(100)],
             ],
         ),
         case(
             "young-go-members",
             FOUR_QUEUES,
-            &[&[StartTraffic], &[Start(GO); 5], &[wait(12), Share, wait(25), ExpectOnce(200)]],
+            &[&[StartTraffic], &[Start(GO); 5], &[wait(12), Share, wait(5), ExpectOnce(200)]],
         ),
         case(
             "removal-with-suspended-member",

@@ -377,11 +377,10 @@ impl Ledger {
     }
 
     pub(super) fn figures(&self, side: Side) -> Figures {
-        // A message counts as lost if the other group's fate shows that it could have arrived.
         let is_lost = |number: &usize| {
             let message = &self.messages[*number];
             let has_arrived = Side::BOTH.iter().any(|side| message.is_settled(*side));
-            message.is_reported && self.lacks(side, *number) && (message.debt() == Debt::Firm || has_arrived)
+            message.is_reported && self.lacks(side, *number) && (message.is_acknowledged || has_arrived)
         };
         Figures {
             lost: (0..self.sent()).filter(is_lost).count(),

@@ -146,6 +146,8 @@ pub(super) enum Step {
     RecreateGroup,
     /// The same with `-r true`.
     RecreateGroupWithoutOffsets,
+    /// The slave copies the groups now. It would otherwise do so within a minute.
+    UpdateSlave,
     StopReplica,
     StartReplica,
     /// The first master stops gracefully, and starts again.
@@ -160,7 +162,7 @@ pub(super) enum Step {
     ExpectProgress,
     /// The shared group must get all messages that it is owed so far.
     ExpectAll,
-    /// It must get so many new messages, most of them only once.
+    /// It must get so many new messages, most of them only once. The step repeats until that holds, or times out.
     ExpectOnce(usize),
     /// It must have at most so many duplicates more than the ordinary one.
     ExpectDuplicatesBelow(usize),

@@ -148,7 +148,7 @@ impl Planner {
         self.for_all(|member| Listen(member, Listener::SLOW));
         self.steps.extend([Send(Topic::Orders, Tag::A, 300), wait(2)]);
         self.change_mode();
-        self.steps.push(ExpectProgress);
+        self.steps.extend([wait(2), UpdateSlave, ExpectProgress]);
         self.for_all(|member| Listen(member, Listener::HEALTHY));
     }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use compat_tests::harness::ServerKind;
 use futures_util::future::join_all;
-use test_cluster::requests::{create_group, create_topic};
+use test_cluster::requests::{create_group, create_topic, message};
 use test_cluster::{CLUSTER_NAME, Cluster, Fault};
 use test_support::LoggedProcess;
 use tokio::time::sleep;
@@ -137,6 +137,7 @@ impl Run<'_> {
             }
             Step::RecreateGroup => self.recreate_groups("").await,
             Step::RecreateGroupWithoutOffsets => self.recreate_groups("-r true").await,
+            Step::UpdateSlave => self.update_slave().await,
             Step::StopReplica => {
                 let replica = self.cluster.others(self.cluster.master().await)[0];
                 self.cluster.broker(replica).stop().await;
@@ -154,7 +155,9 @@ impl Run<'_> {
             Step::ExpectOnce(count) => self.expect_once(count).await,
             Step::ExpectDuplicatesBelow(limit) => {
                 let all = 0..self.ledger().sent();
-                self.expect_duplicates_below(limit, all);
+                if let Some(violation) = self.excess_duplicates(limit, all) {
+                    self.report(&violation);
+                }
             }
             Step::ExpectAllMembersBusy => {
                 if !self.wait(STALL_TIMEOUT, |run| run.ledger().idle_members().is_empty()).await {
@@ -310,6 +313,13 @@ impl Run<'_> {
         join_all(lines.iter().map(|line| mqadmin.ok(line))).await;
     }
 
+    /// A slave copies the topics and the groups when it gets a message of an unknown topic.
+    async fn update_slave(&self) {
+        let topic = format!("New{}", self.ledger().sent());
+        self.cluster.create_topic(create_topic(&topic, 1), self.cluster.groups()).await;
+        self.cluster.master_client().await.ok(message(&topic, 0, "", "new")).await;
+    }
+
     async fn restart_master(&mut self, fault: Fault) {
         match fault {
             Fault::Kill => self.cluster.broker(0).kill(),
@@ -371,22 +381,27 @@ impl Run<'_> {
         }
     }
 
-    /// Duplicates are allowed while something changes, but a member that the broker misjudges repeats every message.
+    /// Duplicates are allowed while something changes, but a member that the broker misjudges causes them for ever.
     async fn expect_once(&mut self, count: usize) {
-        self.observe(OBSERVATION_TIME).await;
-        let first = self.ledger().sent();
-        self.traffic.send(Topic::Orders, Tag::A, Payload::Harmless, count).await;
-        let end = self.ledger().sent();
-        self.expect_all().await;
-        self.expect_duplicates_below(count / 4, first..end);
+        let start = Instant::now();
+        loop {
+            self.observe(OBSERVATION_TIME).await;
+            let first = self.ledger().sent();
+            self.traffic.send(Topic::Orders, Tag::A, Payload::Harmless, count).await;
+            let end = self.ledger().sent();
+            self.expect_all().await;
+            match self.excess_duplicates(count / 4, first..end) {
+                None => return,
+                Some(violation) if start.elapsed() >= STALL_TIMEOUT => return self.report(&violation),
+                Some(_) => {}
+            }
+        }
     }
 
-    fn expect_duplicates_below(&mut self, limit: usize, numbers: Range<usize>) {
+    /// Returns a violation if the shared group has over `limit` duplicates more than the ordinary one.
+    fn excess_duplicates(&self, limit: usize, numbers: Range<usize>) -> Option<String> {
         let [ordinary, shared] = Side::BOTH.map(|side| self.ledger().duplicates(side, numbers.clone()));
-        if shared > ordinary + limit {
-            self.report(&format!(
-                "has {shared} duplicates of the messages {numbers:?}, and the ordinary one {ordinary}"
-            ));
-        }
+        (shared > ordinary + limit)
+            .then(|| format!("has {shared} duplicates of the messages {numbers:?}, and the ordinary one {ordinary}"))
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use test_cluster::requests::message;
 use test_cluster::{Cluster, TestClient};
 use tokio::task::JoinSet;
@@ -11,6 +12,7 @@ use super::ledger::{Ledger, Payload, Queue};
 use super::plan::{Tag, Topic};
 
 const SEND_INTERVAL: Duration = Duration::from_millis(500);
+const CONCURRENT_SENDS: usize = 8;
 
 pub(super) struct Traffic {
     /// The clients of each master's replica group.
@@ -48,8 +50,10 @@ impl Traffic {
     }
 
     pub(super) async fn send(&self, topic: Topic, tag: Tag, payload: Payload, count: usize) {
-        for queue in self.queues(topic).into_iter().cycle().take(count) {
-            send(&self.replicas[queue.master], &self.ledger, queue, tag, payload).await;
+        let queues = Vec::from_iter(self.queues(topic).into_iter().cycle().take(count));
+        for batch in queues.chunks(CONCURRENT_SENDS) {
+            join_all(batch.iter().map(|queue| send(&self.replicas[queue.master], &self.ledger, *queue, tag, payload)))
+                .await;
         }
     }
 
