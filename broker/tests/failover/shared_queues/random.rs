@@ -1,206 +1,89 @@
-//! Seeded random steps of members, operators and brokers. Afterwards each message must have been consumed.
+//! Compares a group with shared queues with an ordinary one. Each seed takes both through the same random events.
 //!
-//! `SHARED_SEEDS=5..9` chooses the seeds.
+//! The seeds of a batch run side by side on one cluster, so that their waits overlap and they share its faults.
+//! `MODEL_SEEDS=17` or `MODEL_SEEDS=0..500` chooses the seeds. A seed determines the events, but not their timing.
 
-use std::collections::BTreeSet;
+mod connections;
+mod consumer;
+mod interleavings;
+mod ledger;
+mod scenario;
+mod servers;
+mod subscription;
+
 use std::ops::Range;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
 
-use remoting::RequestCode;
-use test_cluster::requests;
-use test_cluster::{Builder, Cluster, Fault, TestClient};
-use test_support::{by_level, eventually};
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use test_support::by_level;
+use tokio::task::LocalSet;
 
-use super::member::{FIRST, GROUP, Member, Queue, RETRIES, TOPIC, concurrent};
-use super::{ORDINARY, SHARED, alter, start};
+use self::scenario::Scenario;
+use self::servers::Servers;
 
-const QUEUES: [Queue; 3] = [FIRST, (TOPIC, 1), RETRIES];
-const MEMBERS: usize = 3;
-const STEPS: usize = 600;
+const SEEDS_PER_BATCH: u64 = 16;
+const CONCURRENT_BATCHES: usize = 4;
 
-struct Run {
-    random: fastrand::Rng,
-    cluster: Cluster,
-    master: usize,
-    members: Vec<Member>,
-    is_shared: bool,
-    unconsumed: BTreeSet<String>,
-    trace: Vec<String>,
+/// How fast the clients and the operator act. The broker's own timeouts are always real.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pace {
+    /// The clients' periods are a fifth of Java's, and a seed takes some seconds.
+    Quick,
+    /// The periods are Java's, and a seed outlasts the consume timeout of one minute.
+    Real,
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn no_message_is_lost_on_one_broker() {
-    for seed in seeds(0..by_level(2, 20)) {
-        Run::execute(seed, Cluster::builder()).await;
+impl Pace {
+    /// Converts a period of Java's client.
+    fn scale(self, period: Duration) -> Duration {
+        self.choose(period / 5, period)
+    }
+
+    fn choose<T>(self, quick: T, real: T) -> T {
+        if self == Pace::Quick { quick } else { real }
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn no_message_is_lost_in_a_replica_group() {
-    for seed in seeds(0..by_level(1, 6)) {
-        Run::execute(seed, Cluster::replica_group()).await;
-    }
+#[tokio::test]
+async fn shared_queues_are_no_worse_than_ordinary_ones() {
+    check(Pace::Quick, seeds(0..by_level(3, 24) * SEEDS_PER_BATCH)).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn shared_queues_are_no_worse_across_timeouts() {
+    check(Pace::Real, seeds(0..4 * SEEDS_PER_BATCH)).await;
 }
 
 fn seeds(default: Range<u64>) -> Range<u64> {
-    let Ok(range) = std::env::var("SHARED_SEEDS") else { return default };
-    let (start, end) = range.split_once("..").expect("a range such as 5..9");
-    start.parse().unwrap()..end.parse().unwrap()
-}
-
-impl Run {
-    async fn execute(seed: u64, builder: Builder) {
-        println!("SHARED_SEEDS={seed}..{}", seed + 1);
-        let cluster = start(builder).await;
-        let mut run = Run {
-            random: fastrand::Rng::with_seed(seed),
-            master: cluster.master().await,
-            cluster,
-            members: Vec::new(),
-            is_shared: true,
-            unconsumed: BTreeSet::new(),
-            trace: Vec::new(),
-        };
-        for _ in 0..MEMBERS {
-            let member = run.new_member().await;
-            run.members.push(member);
-        }
-        for step in 0..STEPS {
-            run.step(step).await;
-        }
-        run.drain().await;
-    }
-
-    /// A member may use any replica, as with an outdated route.
-    fn connect(&mut self) -> TestClient {
-        TestClient::new(self.cluster.addr(self.random.usize(self.cluster.all())))
-    }
-
-    async fn new_member(&mut self) -> Member {
-        let mut member = Member::new(&format!("member-{}", self.random.u32(..)), self.connect(), concurrent());
-        _ = member.heartbeat().await;
-        member
-    }
-
-    async fn step(&mut self, step: usize) {
-        let (index, queue) = (self.random.usize(..MEMBERS), QUEUES[self.random.usize(..QUEUES.len())]);
-        let master = self.cluster.client(self.master);
-        let member = &mut self.members[index];
-        // A request may fail, because clients survive that.
-        let action = match self.random.u32(..1000) {
-            ..200 => {
-                let body = format!("m{step}");
-                master.send(TOPIC, queue.1, "", &body).await;
-                self.unconsumed.insert(body);
-                "send"
-            }
-            200..520 => {
-                _ = member.try_pull(queue).await;
-                "pull"
-            }
-            520..740 => {
-                member.consume(queue, self.random.usize(..3));
-                "consume one"
-            }
-            740..820 => {
-                member.consume_all(queue);
-                "consume all"
-            }
-            820..890 => {
-                _ = member.commit(queue).await;
-                "commit"
-            }
-            890..920 => {
-                if let Ok(pull) = member.next_pull(queue).await {
-                    _ = member.call(pull).await;
-                }
-                "lose a response"
-            }
-            920..945 => {
-                member.caches.remove(&queue);
-                "drop the cache"
-            }
-            945..960 => {
-                _ = member.heartbeat().await;
-                "heartbeat"
-            }
-            960..970 => {
-                let client = self.connect();
-                self.members[index].reconnect(client);
-                "reconnect"
-            }
-            970..980 => {
-                let new = self.new_member().await;
-                self.retire(index, new);
-                "replace the member"
-            }
-            980..990 => {
-                self.is_shared = !self.is_shared;
-                alter(&master, if self.is_shared { SHARED } else { ORDINARY }).await;
-                if self.is_shared { "share" } else { "stop sharing" }
-            }
-            990..994 => {
-                let fields = [("group", GROUP), ("topic", TOPIC), ("timestamp", "0"), ("isForce", "true")];
-                master.ok(requests::request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET, &fields)).await;
-                "reset"
-            }
-            _ => self.disturb_master().await,
-        };
-        let cache =
-            self.members[index].caches.get(&queue).map(|it| (it.commit, it.next, Vec::from_iter(it.messages.keys())));
-        self.trace.push(format!("{step}: {action}, member {index}, {queue:?}: {cache:?}"));
-    }
-
-    fn retire(&mut self, index: usize, new: Member) {
-        let old = std::mem::replace(&mut self.members[index], new);
-        old.consumed.iter().for_each(|body| _ = self.unconsumed.remove(body));
-    }
-
-    async fn disturb_master(&mut self) -> &'static str {
-        let is_crash = self.random.bool();
-        if self.cluster.all().len() > 1 {
-            let failover = self.cluster.fail_over(if is_crash { Fault::Kill } else { Fault::Elect }).await;
-            self.cluster.recover(failover.old).await;
-            self.master = failover.new;
-        } else if is_crash {
-            self.cluster.broker(0).kill();
-            self.cluster.broker(0).start().await;
-        } else {
-            self.cluster.broker(0).restart().await;
-        }
-        for index in 0..MEMBERS {
-            let client = self.connect();
-            self.members[index].reconnect(client);
-        }
-        if is_crash { "crash" } else { "graceful restart or handover" }
-    }
-
-    /// All members die with their caches, so a message that was acknowledged too early is lost.
-    async fn drain(mut self) {
-        for member in self.members.drain(..) {
-            member.consumed.iter().for_each(|body| _ = self.unconsumed.remove(body));
-        }
-        let mut last = Member::join("last", TestClient::new(self.cluster.addr(self.master))).await;
-        let report = Report(&mut self);
-        eventually(async || {
-            for queue in QUEUES {
-                while !last.pull(queue).await.is_empty() {
-                    last.consume_all(queue);
-                }
-            }
-            last.consumed.drain(..).for_each(|body| _ = report.0.unconsumed.remove(&body));
-            report.0.unconsumed.is_empty()
-        })
-        .await;
+    let Ok(value) = std::env::var("MODEL_SEEDS") else { return default };
+    let parse = |seed: &str| seed.parse::<u64>().expect("MODEL_SEEDS is a seed or a range such as 0..500");
+    match value.split_once("..") {
+        Some((start, end)) => parse(start)..parse(end),
+        None => parse(&value)..parse(&value) + 1,
     }
 }
 
-/// Prints the steps of a run that has lost messages.
-struct Report<'a>(&'a mut Run);
+async fn check(pace: Pace, seeds: Range<u64>) {
+    let started_at = Instant::now();
+    let batches = (seeds.start / SEEDS_PER_BATCH..seeds.end.div_ceil(SEEDS_PER_BATCH)).map(|batch| {
+        let first = batch * SEEDS_PER_BATCH;
+        run_batch(pace, batch, first.max(seeds.start)..(first + SEEDS_PER_BATCH).min(seeds.end))
+    });
+    let failures = LocalSet::new().run_until(stream::iter(batches).buffer_unordered(CONCURRENT_BATCHES).concat()).await;
+    println!("the seeds {seeds:?} have taken {:.1?}", started_at.elapsed());
+    assert!(failures.is_empty(), "{} seeds fail; their traces are above:\n{}", failures.len(), failures.join("\n"));
+}
 
-impl Drop for Report<'_> {
-    fn drop(&mut self) {
-        if !self.0.unconsumed.is_empty() {
-            println!("{}\nlost: {:?}", self.0.trace.join("\n"), self.0.unconsumed);
-        }
-    }
+/// Returns a line for each seed that fails.
+async fn run_batch(pace: Pace, batch: u64, seeds: Range<u64>) -> Vec<String> {
+    let (servers, mut cluster) = Servers::start(batch).await;
+    let servers = Rc::new(servers);
+    let scenarios = Vec::from_iter(seeds.map(|seed| Scenario::new(seed, pace, servers.clone())));
+    let ledgers = Vec::from_iter(scenarios.iter().map(Scenario::ledger));
+    let faults = servers.inject_faults(&mut cluster, pace, &ledgers);
+    let ((), results) = tokio::join!(faults, join_all(scenarios.into_iter().map(Scenario::run)));
+    results.into_iter().filter_map(Result::err).collect()
 }

@@ -49,6 +49,14 @@ impl TestClient {
         TestClient::over(TcpSocket::new_v4().unwrap(), addr).await
     }
 
+    /// As [`TestClient::connect`], for a server that may be down.
+    ///
+    /// # Errors
+    /// The server does not accept the connection.
+    pub async fn try_connect(addr: SocketAddr) -> io::Result<TestClient> {
+        TestClient::try_over(TcpSocket::new_v4()?, addr).await
+    }
+
     /// As [`TestClient::connect`], with a small receive buffer: a large response stays at the server until it is read.
     pub async fn connect_slow(addr: SocketAddr) -> TestClient {
         let socket = TcpSocket::new_v4().unwrap();
@@ -64,8 +72,12 @@ impl TestClient {
     }
 
     async fn over(socket: TcpSocket, addr: SocketAddr) -> TestClient {
-        let connection = Connection::open(socket, addr).await.unwrap_or_else(|error| panic!("{addr}: {error}"));
-        TestClient::at(Endpoint { addr, connection: Mutex::new(Some(Arc::new(connection))), reconnecting: None })
+        TestClient::try_over(socket, addr).await.unwrap_or_else(|error| panic!("{addr}: {error}"))
+    }
+
+    async fn try_over(socket: TcpSocket, addr: SocketAddr) -> io::Result<TestClient> {
+        let connection = Arc::new(Connection::open(socket, addr).await?);
+        Ok(TestClient::at(Endpoint { addr, connection: Mutex::new(Some(connection)), reconnecting: None }))
     }
 
     fn at(endpoint: Endpoint) -> TestClient {
@@ -163,7 +175,15 @@ impl TestClient {
 impl TestClient {
     /// Writes a request without waiting, and returns its opaque for [`TestClient::response`].
     pub async fn write(&self, request: Command) -> i32 {
-        self.write_to(&self.connection().await.unwrap(), request).await.unwrap()
+        self.try_write(request).await.unwrap()
+    }
+
+    /// As [`TestClient::write`], for a server that may be down.
+    ///
+    /// # Errors
+    /// The connection fails.
+    pub async fn try_write(&self, request: Command) -> io::Result<i32> {
+        self.write_to(&*self.connection().await?, request).await
     }
 
     /// Writes bytes as they are.
@@ -206,6 +226,19 @@ impl TestClient {
                 if connection.write(&encode(&response)).await.is_err() {
                     return;
                 }
+            }
+        }
+    }
+
+    /// Passes each request of the server to `handle`, and writes the response if there is one. It returns when the current
+    /// connection closes.
+    pub async fn serve(&self, mut handle: impl FnMut(&Command) -> Option<Command>) {
+        let connection = self.connected();
+        while let Ok(request) = connection.take(|frame| !frame.is_response()).await {
+            let Some(response) = handle(&request) else { continue };
+            let response = Command { opaque: request.opaque, flag: FLAG_RESPONSE, ..response };
+            if connection.write(&encode(&response)).await.is_err() {
+                return;
             }
         }
     }

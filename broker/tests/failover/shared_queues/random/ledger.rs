@@ -1,0 +1,455 @@
+//! The oracle: what each group is owed, what its listeners have got, and which rules that breaks.
+//!
+//! The two groups see the same events with different timing. So a message that an ordinary group may lose in a race is owed
+//! only if the ordinary group has really got it, and if the shared group was in no such race itself.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use test_cluster::Fault;
+use tokio_util::sync::CancellationToken;
+
+use super::servers::ServerFault;
+use super::subscription::{Subscription, Tag};
+
+/// The consumers' limit of retries.
+pub const MAX_RECONSUME_TIMES: u32 = 2;
+/// The shared group may repeat so many more messages of its history than the ordinary one.
+pub const MAX_REPLAYED_HISTORY: usize = 300;
+/// The broker may still apply the filter of a member for so long after its end.
+const FILTER_LIFETIME: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    Ordinary,
+    /// The group that has the attribute, at least at times.
+    Shared,
+}
+
+/// What a listener does with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Success,
+    Failure,
+    LongJob,
+    Hang,
+    Death,
+}
+
+/// The first `times` deliveries of a message in each group have this outcome, and later ones succeed.
+#[derive(Clone, Copy, Debug)]
+pub struct Behavior {
+    pub outcome: Outcome,
+    pub times: u32,
+}
+
+#[derive(Clone, Debug)]
+#[expect(dead_code, reason = "the details are only printed")]
+pub enum Violation {
+    /// The shared group has not got these messages, although the ordinary one has.
+    Stalled(String),
+    /// A group has not consumed these messages in the end.
+    Lost(Side, String),
+    NotSubscribed(String),
+    /// No listener has hung or died in this dead letter, and it does not always fail.
+    ExtraDeadLetter(String),
+    SkippedMessageReturned(String),
+    /// The shared group has repeated so many messages that it had committed.
+    HistoryReplayed(usize),
+    /// A member could not read a response.
+    Panic(String),
+}
+
+/// Whether a group must get a message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Claim {
+    #[default]
+    Certain,
+    /// A member's filter has rejected the message, while another member wanted it.
+    Contested,
+    /// A reset has put the message before the group again.
+    Replay,
+    None,
+}
+
+#[derive(Clone, Copy)]
+pub struct MemberId(usize);
+
+struct Member {
+    side: Side,
+    name: String,
+    subscription: Subscription,
+    /// The master has its heartbeat from its current connection.
+    is_registered: bool,
+    is_suspended: bool,
+    /// Its listener hangs in every message.
+    is_hanging: bool,
+    ended_at: Option<Instant>,
+}
+
+struct Message {
+    topic: usize,
+    tag: Tag,
+    behavior: Behavior,
+    is_deleted: bool,
+    /// The shared group has consumed and committed it.
+    is_history: bool,
+    /// The shared group must not get it from a later pull.
+    skipped_at: Option<Instant>,
+    progress: [Progress; 2],
+}
+
+/// The state of a message in one group.
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    claim: Claim,
+    deliveries: u32,
+    is_delivered: bool,
+    is_complete: bool,
+    was_sent_back: bool,
+    /// A listener has given the broker a reason for a dead letter.
+    may_be_dead_letter: bool,
+}
+
+pub struct Ledger {
+    started_at: Instant,
+    trace: Vec<String>,
+    violation: Option<Violation>,
+    /// A message's body is its index after an `m`.
+    messages: Vec<Message>,
+    members: Vec<Member>,
+    has_attribute: bool,
+    is_in_fault: bool,
+    /// It grows whenever a connection may break.
+    connection_epoch: u64,
+    has_crashed: bool,
+    replayed_history: [usize; 2],
+    hanging_ends: CancellationToken,
+}
+
+impl Behavior {
+    pub const HEALTHY: Behavior = Behavior { outcome: Outcome::Success, times: 0 };
+}
+
+impl Message {
+    fn is_owed(&self, side: Side) -> bool {
+        match self.progress[side as usize].claim {
+            Claim::Certain => true,
+            Claim::Contested | Claim::Replay => self.progress[Side::Ordinary as usize].is_delivered,
+            Claim::None => false,
+        }
+    }
+}
+
+/// The events of producers, operators and servers. Each is noted before its request, unless its name says otherwise.
+impl Ledger {
+    pub fn new() -> Ledger {
+        Ledger {
+            started_at: Instant::now(),
+            trace: Vec::new(),
+            violation: None,
+            messages: Vec::new(),
+            members: Vec::new(),
+            has_attribute: false,
+            is_in_fault: false,
+            connection_epoch: 0,
+            has_crashed: false,
+            replayed_history: [0; 2],
+            hanging_ends: CancellationToken::new(),
+        }
+    }
+
+    /// Returns the body of the new message.
+    pub fn add_message(&mut self, topic: usize, tag: Tag, behavior: Behavior) -> String {
+        let progress = Default::default();
+        self.messages.push(Message {
+            topic,
+            tag,
+            behavior,
+            is_deleted: false,
+            is_history: false,
+            skipped_at: None,
+            progress,
+        });
+        self.review_claims(self.messages.len() - 1);
+        format!("m{}", self.messages.len() - 1)
+    }
+
+    pub fn attribute_was_set(&mut self) {
+        self.has_attribute = true;
+    }
+
+    pub fn remove_attribute(&mut self) {
+        self.has_attribute = false;
+        // The late commit of an ordinary member can undo a skip.
+        for message in &mut self.messages {
+            message.skipped_at = None;
+        }
+        self.review_claims(0);
+    }
+
+    pub fn skip(&mut self, topic: usize) {
+        for progress in self.messages_of(topic).flat_map(|message| &mut message.progress) {
+            progress.claim = Claim::None;
+        }
+    }
+
+    pub fn was_skipped(&mut self, topic: usize) {
+        let skipped_at = self.has_attribute.then(Instant::now);
+        for message in self.messages_of(topic) {
+            message.skipped_at = skipped_at;
+        }
+    }
+
+    pub fn reset_to_start(&mut self, topic: usize) {
+        for message in self.messages_of(topic) {
+            (message.skipped_at, message.is_history) = (None, false);
+            for progress in message.progress.iter_mut().filter(|it| it.is_complete || it.claim != Claim::Certain) {
+                *progress = Progress { claim: Claim::Replay, is_delivered: false, is_complete: false, ..*progress };
+            }
+        }
+        self.review_claims(0);
+    }
+
+    pub fn delete_topic(&mut self, topic: usize) {
+        self.skip(topic);
+        for message in self.messages_of(topic) {
+            message.is_deleted = true;
+        }
+    }
+
+    /// The groups have lost their retry topics and their dead letters.
+    pub fn retries_were_deleted(&mut self) {
+        for progress in self.messages.iter_mut().flat_map(|message| &mut message.progress) {
+            if progress.was_sent_back || progress.may_be_dead_letter {
+                progress.claim = Claim::None;
+            }
+        }
+    }
+
+    /// Notes that the shared group has committed all messages so far.
+    pub fn history_was_committed(&mut self) {
+        for message in &mut self.messages {
+            message.is_history = !self.has_crashed;
+        }
+    }
+
+    /// The groups may lose their offsets.
+    pub fn forget_history(&mut self) {
+        for message in &mut self.messages {
+            message.is_history = false;
+        }
+    }
+
+    pub fn begin_fault(&mut self, fault: ServerFault) {
+        self.note(format_args!("{fault:?} begins"));
+        self.is_in_fault = true;
+        if matches!(fault, ServerFault::KillMaster | ServerFault::FailOver(Fault::Kill)) {
+            self.has_crashed = true;
+            self.forget_history();
+        }
+        for member in 0..self.members.len() {
+            self.disconnect(MemberId(member));
+        }
+    }
+
+    pub fn end_fault(&mut self) {
+        self.note(format_args!("the fault has ended"));
+        self.is_in_fault = false;
+        self.connection_epoch += 1;
+    }
+
+    /// Lets the listeners return that hang now.
+    pub fn release_listeners(&mut self) {
+        std::mem::take(&mut self.hanging_ends).cancel();
+        for member in &mut self.members {
+            member.is_hanging = false;
+        }
+    }
+
+    fn messages_of(&mut self, topic: usize) -> impl Iterator<Item = &mut Message> {
+        self.messages.iter_mut().filter(move |message| message.topic == topic && !message.is_deleted)
+    }
+
+    /// Weakens the claims to the messages from an index on, for the current members and mode.
+    fn review_claims(&mut self, first: usize) {
+        for side in [Side::Ordinary, Side::Shared] {
+            let is_sharing = side == Side::Shared && self.has_attribute;
+            let may_filter = |member: &&Member| member.ended_at.is_none_or(|end| end.elapsed() < FILTER_LIFETIME);
+            let members = Vec::from_iter(self.members.iter().filter(|member| member.side == side).filter(may_filter));
+            for Message { topic, tag, progress, .. } in &mut self.messages[first..] {
+                let is_rejected = members.iter().any(|member| member.subscription.skips(*topic, *tag));
+                let is_wanted = || members.iter().any(|it| it.is_registered && it.subscription.wants(*topic, *tag));
+                let claim = &mut progress[side as usize].claim;
+                *claim = match *claim {
+                    _ if is_rejected && !(is_sharing && is_wanted()) => Claim::None,
+                    Claim::Certain if is_rejected => Claim::Contested,
+                    // The late commit of an ordinary member can undo a reset.
+                    Claim::Replay if !is_sharing => Claim::None,
+                    claim => claim,
+                };
+            }
+        }
+    }
+}
+
+/// The events of members.
+impl Ledger {
+    pub fn add_member(&mut self, side: Side, name: &str, subscription: Subscription) -> MemberId {
+        let name = name.to_owned();
+        self.members.push(Member {
+            side,
+            name,
+            subscription,
+            is_registered: false,
+            is_suspended: false,
+            is_hanging: false,
+            ended_at: None,
+        });
+        self.review_claims(0);
+        MemberId(self.members.len() - 1)
+    }
+
+    pub fn connection_epoch(&self) -> u64 {
+        self.connection_epoch
+    }
+
+    /// Notes that the master has accepted a heartbeat that was sent in this epoch.
+    pub fn register(&mut self, member: MemberId, epoch: u64) {
+        self.members[member.0].is_registered |= epoch == self.connection_epoch && !self.is_in_fault;
+    }
+
+    pub fn disconnect(&mut self, member: MemberId) {
+        self.connection_epoch += 1;
+        self.members[member.0].is_registered = false;
+        self.review_claims(0);
+    }
+
+    pub fn remove_member(&mut self, member: MemberId) {
+        self.members[member.0].ended_at.get_or_insert_with(Instant::now);
+        self.members[member.0].is_registered = false;
+        self.review_claims(0);
+    }
+
+    pub fn set_suspended(&mut self, member: MemberId, is_suspended: bool) {
+        self.members[member.0].is_suspended = is_suspended;
+    }
+
+    pub fn hang(&mut self, member: MemberId) {
+        self.members[member.0].is_hanging = true;
+    }
+
+    /// Judges the call of a listener, which sees this topic in the message, and returns what the listener does.
+    pub fn deliver(&mut self, member: MemberId, body: &str, topic: Option<usize>, pulled_at: Instant) -> Outcome {
+        let Member { side, ref name, subscription, is_hanging, .. } = self.members[member.0];
+        let message = &mut self.messages[index_of(body)];
+        let progress = &mut message.progress[side as usize];
+        // Each member of an ordinary group reads the retry topic too, and no skip of the original topic affects it.
+        let is_retry = progress.was_sent_back;
+        if topic != Some(message.topic) || !is_retry && !subscription.wants(message.topic, message.tag) {
+            let text = format!("{side:?} {name} {subscription:?} has got {body} of T{} as {topic:?}", message.topic);
+            self.violation.get_or_insert(Violation::NotSubscribed(text));
+        }
+        if side == Side::Shared && !is_retry && message.skipped_at.is_some_and(|time| time < pulled_at) {
+            self.violation.get_or_insert(Violation::SkippedMessageReturned(format!("{name} has got {body}")));
+        }
+        if message.is_history && progress.is_complete {
+            self.replayed_history[side as usize] += 1;
+        }
+        progress.deliveries += 1;
+        progress.is_delivered = true;
+        let outcome = match message.behavior {
+            _ if is_hanging => Outcome::Hang,
+            Behavior { outcome, times } if progress.deliveries <= times => outcome,
+            _ => Outcome::Success,
+        };
+        let is_hopeless = outcome == Outcome::Failure && message.behavior.times > MAX_RECONSUME_TIMES;
+        progress.is_complete |= is_hopeless;
+        progress.may_be_dead_letter |= is_hopeless || matches!(outcome, Outcome::Hang | Outcome::Death);
+        outcome
+    }
+
+    pub fn complete(&mut self, side: Side, body: &str) {
+        let progress = &mut self.messages[index_of(body)].progress[side as usize];
+        (progress.is_delivered, progress.is_complete) = (true, true);
+    }
+
+    pub fn note_send_back(&mut self, side: Side, body: &str) {
+        self.messages[index_of(body)].progress[side as usize].was_sent_back = true;
+    }
+
+    pub fn hanging_ends(&self) -> CancellationToken {
+        self.hanging_ends.clone()
+    }
+}
+
+/// The verdicts.
+impl Ledger {
+    pub fn report(&mut self, violation: Violation) {
+        self.violation.get_or_insert(violation);
+    }
+
+    pub fn note_dead_letter(&mut self, side: Side, body: &str) {
+        if !self.messages[index_of(body)].progress[side as usize].may_be_dead_letter {
+            self.report(Violation::ExtraDeadLetter(format!("{side:?} {body}")));
+        }
+        self.complete(side, body);
+    }
+
+    /// Returns the messages that the ordinary group has consumed, and that a member of the shared one could get now.
+    pub fn lagging(&self) -> Vec<usize> {
+        let members = Vec::from_iter(self.members.iter().filter(|it| it.side == Side::Shared && it.ended_at.is_none()));
+        let is_lagging = |message: &Message| {
+            let is_ready =
+                |it: &&Member| !it.is_suspended && !it.is_hanging && it.subscription.wants(message.topic, message.tag);
+            let [ordinary, shared] = message.progress;
+            // Without the attribute any member may own the queue.
+            let can_get = members.iter().any(is_ready) && (self.has_attribute || members.iter().all(is_ready));
+            ordinary.is_complete && !shared.is_delivered && message.is_owed(Side::Shared) && can_get
+        };
+        (0..self.messages.len()).filter(|index| is_lagging(&self.messages[*index])).collect()
+    }
+
+    /// Returns the messages that a group has yet to consume if all its members have this subscription.
+    pub fn incomplete(&self, side: Side, subscription: Subscription) -> Vec<usize> {
+        let is_incomplete = |message: &Message| {
+            !message.progress[side as usize].is_complete
+                && message.is_owed(side)
+                && subscription.wants(message.topic, message.tag)
+        };
+        (0..self.messages.len()).filter(|index| is_incomplete(&self.messages[*index])).collect()
+    }
+
+    /// Describes the first of these messages.
+    pub fn describe(&self, side: Side, messages: &[usize]) -> String {
+        let describe = |index: &usize| {
+            let Message { topic, tag, progress, .. } = &self.messages[*index];
+            format!("m{index} (T{topic}, {tag:?}, {:?})", progress[side as usize].claim)
+        };
+        format!("{} messages: {}", messages.len(), Vec::from_iter(messages.iter().take(5).map(describe)).join(", "))
+    }
+
+    pub fn check(&self) -> Result<(), Violation> {
+        let [ordinary, shared] = self.replayed_history;
+        let replay = (shared > ordinary + MAX_REPLAYED_HISTORY).then_some(Violation::HistoryReplayed(shared));
+        self.violation.clone().or(replay).map_or(Ok(()), Err)
+    }
+
+    pub fn note(&mut self, text: fmt::Arguments<'_>) {
+        self.trace.push(format!("{:7.3} {text}", self.started_at.elapsed().as_secs_f32()));
+    }
+
+    pub fn note_of_member(&mut self, member: MemberId, text: fmt::Arguments<'_>) {
+        let Member { side, name, .. } = &self.members[member.0];
+        let text = format!("    {side:?} {name} {text}");
+        self.note(format_args!("{text}"));
+    }
+
+    pub fn trace(&self) -> String {
+        self.trace.join("\n")
+    }
+}
+
+fn index_of(body: &str) -> usize {
+    body[1..].parse().expect("the body of a sent message")
+}
