@@ -82,6 +82,7 @@ async fn run_batch(pace: Pace, batch: u64, seeds: Range<u64>) -> Vec<String> {
     let (servers, mut cluster) = Servers::start(batch).await;
     let servers = Rc::new(servers);
     let scenarios = Vec::from_iter(seeds.map(|seed| Scenario::new(seed, pace, servers.clone())));
+    join_all(scenarios.iter().map(Scenario::prepare)).await;
     let ledgers = Vec::from_iter(scenarios.iter().map(Scenario::ledger));
     let faults = servers.inject_faults(&mut cluster, pace, &ledgers);
     let ((), results) = tokio::join!(faults, join_all(scenarios.into_iter().map(Scenario::run)));

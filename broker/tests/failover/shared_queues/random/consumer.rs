@@ -382,7 +382,7 @@ impl Consumer {
                     let describe = |record: Stored| format!("{}@{}", record.body, record.queue_offset);
                     Vec::from_iter(records(&response.body).into_iter().map(describe)).join(" ")
                 }
-                _ => response.remark.clone().unwrap_or_default(),
+                _ => response.remark.iter().flat_map(|remark| remark.lines()).take(1).collect(),
             };
             let (code, loss) = (code.0, if is_lost { " (lost)" } else { "" });
             let request = format!("pull {offset} with the commit {commit} at broker {broker}");

@@ -11,7 +11,6 @@ use remoting::{RequestCode, ResponseCode};
 use test_cluster::TestClient;
 use test_cluster::requests::{self, set};
 use test_cluster::responses::{number, records};
-use test_support::LIMIT;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -151,6 +150,15 @@ impl Scenario {
         self.ledger.clone()
     }
 
+    /// Creates the topics and the groups.
+    pub async fn prepare(&self) {
+        let master = self.servers.master().await;
+        for topic in 0..TOPICS {
+            master.create_topic(self.topic_name(topic), QUEUES_PER_TOPIC).await;
+        }
+        self.create_groups(&master).await;
+    }
+
     /// Prints the trace of a seed that fails, and returns a line about it.
     pub async fn run(mut self) -> Result<(), String> {
         let (started_at, ended) = (Instant::now(), CancellationToken::new());
@@ -189,13 +197,6 @@ impl Scenario {
     }
 
     async fn begin(&mut self) -> Result<(), Violation> {
-        {
-            let master = self.servers.master().await;
-            for topic in 0..TOPICS {
-                master.create_topic(self.topic_name(topic), QUEUES_PER_TOPIC).await;
-            }
-            self.create_groups(&master).await;
-        }
         let has_backlog = self.pace == Pace::Real && self.has(Theme::SlowListeners);
         if !self.has(Theme::History) && (self.random.bool() || has_backlog) {
             self.send_to_all_queues(if has_backlog { 48 } else { 8 }).await;
@@ -596,7 +597,7 @@ impl Scenario {
                 return Ok(None);
             } else if current != previous {
                 (previous, changed_at) = (current, Instant::now());
-            } else if changed_at.elapsed() > LIMIT * self.pace.choose(1, 3) {
+            } else if changed_at.elapsed() > stall_timeout(self.pace) {
                 return Ok(Some(self.ledger.borrow().describe(side, &current)));
             }
             if read_at.elapsed() > DEAD_LETTER_POLL_INTERVAL {
@@ -623,6 +624,12 @@ impl Scenario {
             }
         }
     }
+}
+
+/// Returns for how long a group may make no progress. The default exceeds the pauses that the manual names.
+fn stall_timeout(pace: Pace) -> Duration {
+    let seconds = std::env::var("MODEL_STALL_SECONDS").map(|text| text.parse().expect("a number of seconds"));
+    Duration::from_secs(seconds.unwrap_or(pace.choose(40, 180)))
 }
 
 fn queues() -> impl Iterator<Item = (usize, i32)> {
