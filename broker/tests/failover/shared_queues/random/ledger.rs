@@ -10,7 +10,7 @@ use test_cluster::Fault;
 use tokio_util::sync::CancellationToken;
 
 use super::servers::ServerFault;
-use super::subscription::{Subscription, Tag};
+use super::subscription::{Subscription, TOPICS, Tag};
 
 /// The consumers' limit of retries.
 pub const MAX_RECONSUME_TIMES: u32 = 2;
@@ -65,10 +65,9 @@ pub enum Violation {
 enum Claim {
     #[default]
     Certain,
-    /// A member's filter has rejected the message, while another member wanted it.
-    Contested,
-    /// A reset has put the message before the group again.
-    Replay,
+    /// An ordinary group may lose the message: members have different filters, or a late commit undoes a reset or the
+    /// recreation of the topic. A group that shares its queues throughout must get it if the ordinary group has.
+    Conditional,
     None,
 }
 
@@ -117,6 +116,8 @@ pub struct Ledger {
     violation: Option<Violation>,
     /// A message's body is its index after an `m`.
     messages: Vec<Message>,
+    /// The claim to a new message of each topic.
+    new_claims: [Claim; TOPICS],
     members: Vec<Member>,
     has_attribute: bool,
     is_in_fault: bool,
@@ -135,7 +136,7 @@ impl Message {
     fn is_owed(&self, side: Side) -> bool {
         match self.progress[side as usize].claim {
             Claim::Certain => true,
-            Claim::Contested | Claim::Replay => self.progress[Side::Ordinary as usize].is_delivered,
+            Claim::Conditional => self.progress[Side::Ordinary as usize].is_delivered,
             Claim::None => false,
         }
     }
@@ -149,6 +150,7 @@ impl Ledger {
             trace: Vec::new(),
             violation: None,
             messages: Vec::new(),
+            new_claims: Default::default(),
             members: Vec::new(),
             has_attribute: false,
             is_in_fault: false,
@@ -161,7 +163,7 @@ impl Ledger {
 
     /// Returns the body of the new message.
     pub fn add_message(&mut self, topic: usize, tag: Tag, behavior: Behavior) -> String {
-        let progress = Default::default();
+        let progress = [Progress { claim: self.new_claims[topic], ..Progress::default() }; 2];
         self.messages.push(Message {
             topic,
             tag,
@@ -181,6 +183,7 @@ impl Ledger {
 
     pub fn remove_attribute(&mut self) {
         self.has_attribute = false;
+        self.new_claims = self.new_claims.map(|claim| if claim == Claim::Certain { claim } else { Claim::None });
         // The late commit of an ordinary member can undo a skip.
         for message in &mut self.messages {
             message.skipped_at = None;
@@ -205,7 +208,8 @@ impl Ledger {
         for message in self.messages_of(topic) {
             (message.skipped_at, message.is_history) = (None, false);
             for progress in message.progress.iter_mut().filter(|it| it.is_complete || it.claim != Claim::Certain) {
-                *progress = Progress { claim: Claim::Replay, is_delivered: false, is_complete: false, ..*progress };
+                *progress =
+                    Progress { claim: Claim::Conditional, is_delivered: false, is_complete: false, ..*progress };
             }
         }
         self.review_claims(0);
@@ -213,6 +217,7 @@ impl Ledger {
 
     pub fn delete_topic(&mut self, topic: usize) {
         self.skip(topic);
+        self.new_claims[topic] = if self.has_attribute { Claim::Conditional } else { Claim::None };
         for message in self.messages_of(topic) {
             message.is_deleted = true;
         }
@@ -283,9 +288,8 @@ impl Ledger {
                 let claim = &mut progress[side as usize].claim;
                 *claim = match *claim {
                     _ if is_rejected && !(is_sharing && is_wanted()) => Claim::None,
-                    Claim::Certain if is_rejected => Claim::Contested,
-                    // The late commit of an ordinary member can undo a reset.
-                    Claim::Replay if !is_sharing => Claim::None,
+                    Claim::Certain if is_rejected => Claim::Conditional,
+                    Claim::Conditional if !is_sharing => Claim::None,
                     claim => claim,
                 };
             }
