@@ -89,6 +89,8 @@ pub struct Consumer {
     connections: Connections,
     /// It is cancelled when the process ends.
     ended: CancellationToken,
+    /// It is cancelled after the first rebalance, or when the process ends.
+    pub started: CancellationToken,
     rebalance_requested: Notify,
     /// The only thread of a slow listener.
     slow_thread: Semaphore,
@@ -126,13 +128,15 @@ impl Consumer {
     pub fn start(group: &Rc<Group>, name: &str, profile: Profile) -> Rc<Consumer> {
         let state =
             State { route: group.servers.route(), subscription_versions: [now_millis(); _], ..State::default() };
+        let ended = CancellationToken::new();
         let consumer = Rc::new(Consumer {
             profile,
             group: group.clone(),
             id: group.ledger.borrow_mut().add_member(group.side, name, profile.subscription),
             client_id: format!("{name}@{}", group.name),
             connections: Connections::default(),
-            ended: CancellationToken::new(),
+            started: ended.child_token(),
+            ended,
             rebalance_requested: Notify::new(),
             slow_thread: Semaphore::new(1),
             is_suspended: Cell::new(false),
@@ -143,6 +147,7 @@ impl Consumer {
             this.send_heartbeats().await;
             loop {
                 this.rebalance().await;
+                this.started.cancel();
                 _ = timeout(this.group.pace.scale(REBALANCE_INTERVAL), this.rebalance_requested.notified()).await;
             }
         });

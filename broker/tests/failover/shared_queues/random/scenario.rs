@@ -262,6 +262,10 @@ impl Scenario {
 
     async fn pause(&mut self) {
         let millis = [0, 10, 50, 100, 200, 500][self.random.usize(..6)];
+        // On a busy machine, most events would otherwise precede the members' first pulls.
+        if millis >= 100 {
+            join_all(self.processes().iter().map(|process| process.started.cancelled())).await;
+        }
         sleep(Duration::from_millis(millis) * self.pace.choose(1, 25)).await;
     }
 
