@@ -56,6 +56,8 @@ pub enum Violation {
     SkippedMessageReturned(String),
     /// The shared group has repeated so many messages that it had committed.
     HistoryReplayed(usize),
+    /// The seed has not ended in time, although its groups make progress.
+    Endless,
     /// A member could not read a response.
     Panic(String),
 }

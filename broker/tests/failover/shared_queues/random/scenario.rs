@@ -11,7 +11,7 @@ use remoting::{RequestCode, ResponseCode};
 use test_cluster::TestClient;
 use test_cluster::requests::{self, set};
 use test_cluster::responses::{number, records};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Pace;
@@ -30,6 +30,8 @@ const DEAD_LETTER_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const RESTART_INTERVAL: Duration = Duration::from_secs(2);
 /// The messages of a member that has left return within this time, also those that should not.
 const RETURN_TIME: Duration = Duration::from_secs(4);
+/// A seed with [`Pace::Real`] begins without events, so that its first members reach the consume timeout.
+const CALM_TIME: Duration = Duration::from_secs(70);
 
 /// A kind of events or messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,12 +114,12 @@ impl Scenario {
                 themes.extend([Theme::History, Theme::Attribute, Theme::Suspension]);
             }
             Pace::Quick => {}
-            Pace::Real => themes.extend(random.choice([
-                Theme::SlowListeners,
-                Theme::HangingListeners,
-                Theme::FatalMessages,
-                Theme::LongJobs,
-            ])),
+            Pace::Real => {
+                let slow = [Theme::SlowListeners, Theme::HangingListeners, Theme::FatalMessages, Theme::LongJobs];
+                // A slow listener that also dies again and again would take too long.
+                themes.retain(|theme| !slow.contains(theme));
+                themes.extend(random.choice(slow));
+            }
         }
         let ledger = Rc::new(RefCell::new(Ledger::new()));
         let groups = [Side::Ordinary, Side::Shared].map(|side| {
@@ -137,7 +139,7 @@ impl Scenario {
             subscription,
             previous_subscription: subscription,
             has_attribute: themes.contains(&Theme::History) || !themes.contains(&Theme::Attribute) || random.bool(),
-            retry_max_times: [0, 1, 16][random.usize(..3)],
+            retry_max_times: [0, 0, 1, 16][random.usize(..4)],
             reuses_client_ids: random.bool(),
             started_instances: 0,
             queue_ends: Default::default(),
@@ -166,7 +168,8 @@ impl Scenario {
             &ended,
             restart_dead_processes(self.groups.clone(), self.instances.clone(), self.reuses_client_ids),
         );
-        let result = self.play().await;
+        let limit = Duration::from_secs(60) * self.pace.choose(5, 15);
+        let result = timeout(limit, self.play()).await.unwrap_or(Err(Violation::Endless));
         ended.cancel();
         for process in self.processes() {
             process.crash();
@@ -197,9 +200,10 @@ impl Scenario {
     }
 
     async fn begin(&mut self) -> Result<(), Violation> {
-        let has_backlog = self.pace == Pace::Real && self.has(Theme::SlowListeners);
-        if !self.has(Theme::History) && (self.random.bool() || has_backlog) {
-            self.send_to_all_queues(if has_backlog { 48 } else { 8 }).await;
+        if self.pace == Pace::Real {
+            self.send_to_all_queues(if self.has(Theme::SlowListeners) { 40 } else { 16 }).await;
+        } else if !self.has(Theme::History) && self.random.bool() {
+            self.send_to_all_queues(8).await;
         }
         for _ in 0..self.random.usize(1..MAX_MEMBERS) {
             self.start_instance();
@@ -208,9 +212,10 @@ impl Scenario {
             self.consume_history().await?;
         } else if self.has(Theme::HangingListeners) && self.random.bool() {
             self.apply(0, "hangs", Consumer::hang);
-        } else if has_backlog {
-            self.pause().await;
-            self.wait_for_shared_group().await?;
+        }
+        if self.pace == Pace::Real {
+            sleep(CALM_TIME).await;
+            self.read_dead_letters().await;
         }
         Ok(())
     }
@@ -266,7 +271,7 @@ impl Scenario {
         if millis >= 100 {
             join_all(self.processes().iter().map(|process| process.started.cancelled())).await;
         }
-        sleep(Duration::from_millis(millis) * self.pace.choose(1, 25)).await;
+        sleep(Duration::from_millis(millis) * self.pace.choose(1, 15)).await;
     }
 
     async fn apply_theme(&mut self) {

@@ -88,7 +88,7 @@ impl Servers {
     pub async fn inject_faults(&self, cluster: &mut Cluster, pace: Pace, ledgers: &[Rc<RefCell<Ledger>>]) {
         let mut random = fastrand::Rng::with_seed(self.batch);
         for &fault in self.faults {
-            sleep(Duration::from_millis(random.u64(500..2500)) * pace.choose(1, 20)).await;
+            sleep(Duration::from_millis(random.u64(500..2500)) * pace.choose(1, 50)).await;
             let mut client = self.master.write().await;
             for ledger in ledgers {
                 ledger.borrow_mut().begin_fault(fault);
