@@ -16,6 +16,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::{JoinHandle, LocalSet};
 
+use crate::backlog::Backlog;
 use crate::end_to_end::end_to_end;
 use crate::figures::Usage;
 use crate::frames::{Answers, Template, records};
@@ -90,6 +91,15 @@ pub(crate) enum Kind {
         /// Start again at the end of a queue until the time is over
         #[structopt(long)]
         again: bool,
+    },
+    /// Pull and commit every queue as a push consumer does, from the group's offsets on
+    Backlog {
+        /// Consumer group; a new one begins at the first message
+        #[structopt(long)]
+        group: String,
+        /// Give the group shared queues
+        #[structopt(long)]
+        shared: bool,
     },
     /// Consume every queue in order, repeatedly: lock, pull, commit
     Orderly {
@@ -258,6 +268,13 @@ async fn one(options: &Options) -> std::io::Result<Map<String, Value>> {
                 tokio::task::spawn_local(orderly::consume(broker, topic, queue, *max, end, counters.clone()))
             };
             all((0..options.queues).map(consume).collect()).await?;
+        }
+        Kind::Backlog { group, shared } => {
+            let end = started + Duration::from_secs_f64(options.secs);
+            let attributes = if *shared { r#""+consume.mode":"SHARED""# } else { "" };
+            let queues = Backlog::prepare(options, group, attributes).await?;
+            let consume = |queue: Backlog| tokio::task::spawn_local(queue.consume(end, counters.clone()));
+            all(queues.into_iter().map(consume).collect()).await?;
         }
         Kind::Pop { group } => {
             let end = started + Duration::from_secs_f64(options.secs);

@@ -4,6 +4,7 @@
 //! separate process. Raw frames from templates keep the generator cheap, so that the server is the bottleneck.
 //! `routes` measures name servers.
 
+mod backlog;
 mod capacity;
 mod compare;
 mod disk;

@@ -26,9 +26,11 @@ const FILLER_LOAD: &str = "send --conns 1 --window 1 --size 1048576 --requests 6
 const SETUP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// How much a timed send writes depends on the machine. So the sends come last, and do not decide the backlog's age.
-pub(super) const HOT_PATHS: [HotPath; 9] = [
+pub(super) const HOT_PATHS: [HotPath; 11] = [
     HotPath::new("pull 32", BACKLOG_TOPIC, "pull --again"),
     HotPath::new("pull 1,024", BACKLOG_TOPIC, "pull --again --max 1024"),
+    HotPath::new("backlog in ordinary queues", BACKLOG_TOPIC, "backlog --group ordinary_GROUP"),
+    HotPath::new("backlog in shared queues", BACKLOG_TOPIC, "backlog --shared --group shared_GROUP"),
     HotPath::new("pop 32 and ack", BACKLOG_TOPIC, "pop --group pop_GROUP"),
     HotPath::new("gRPC receive and ack", BACKLOG_TOPIC, "grpc receive --group GROUP"),
     HotPath { reads_old: true, ..HotPath::new("pull 32 old", BACKLOG_TOPIC, "pull --again") },

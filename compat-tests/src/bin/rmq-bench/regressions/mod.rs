@@ -124,7 +124,7 @@ mod tests {
             |baseline, current| vec![Cost { baseline: Some(baseline), current }, Cost { baseline: None, current }];
         let rounds = [round(100.0, 50.0), round(200.0, 180.0), round(400.0, 240.0)];
         let rows = |rounds| {
-            let table = table("CPU ns", "HEAD", &[&HOT_PATHS[6], &HOT_PATHS[8]], rounds);
+            let table = table("CPU ns", "HEAD", &[&HOT_PATHS[8], &HOT_PATHS[10]], rounds);
             table.lines().skip(2).map(str::to_owned).collect::<Vec<_>>()
         };
         assert_eq!(rows(&rounds), ["| send 128 B | 200 | 180 | 0.60 (0.50 to 0.90) |", "| gRPC send | | 180 | |"]);
