@@ -86,6 +86,8 @@ pub struct Consumer {
     group: Rc<Group>,
     id: MemberId,
     client_id: String,
+    /// The unit is a millisecond since the epoch.
+    started_at: i64,
     connections: Connections,
     /// It is cancelled when the process ends.
     ended: CancellationToken,
@@ -134,6 +136,7 @@ impl Consumer {
             group: group.clone(),
             id: group.ledger.borrow_mut().add_member(group.side, name, profile.subscription),
             client_id: format!("{name}@{}", group.name),
+            started_at: now_millis(),
             connections: Connections::default(),
             started: ended.child_token(),
             ended,
@@ -543,7 +546,9 @@ impl Peer for Consumer {
 impl Consumer {
     fn running_info(&self) -> String {
         let mut properties = json!({"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY", "PROP_CONSUMEORDERLY": "false"});
+        properties["PROP_CONSUMER_START_TIMESTAMP"] = self.started_at.to_string().into();
         if self.profile.client != Client::Version4Subclass {
+            properties["offsetStore"] = format!("RemoteBrokerOffsetStore@{self:p}").into();
             properties["messageModel"] = "CLUSTERING".into();
             properties["consumeFromWhere"] = "CONSUME_FROM_FIRST_OFFSET".into();
             properties["consumeTimeout"] = self.profile.consume_timeout_minutes.to_string().into();

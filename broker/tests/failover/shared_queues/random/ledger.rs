@@ -18,6 +18,8 @@ pub const MAX_RECONSUME_TIMES: u32 = 2;
 pub const MAX_REPLAYED_HISTORY: usize = 300;
 /// The broker may still apply the filter of a member for so long after its end.
 const FILTER_LIFETIME: Duration = Duration::from_secs(5);
+/// The commit log records within this time that a skip has dropped the messages in flight.
+const SKIP_RECORDING_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
@@ -85,6 +87,8 @@ struct Member {
     is_suspended: bool,
     /// Its listener hangs in every message.
     is_hanging: bool,
+    /// The master has accepted its first heartbeat by this time.
+    joined_at: Option<Instant>,
     ended_at: Option<Instant>,
 }
 
@@ -97,6 +101,8 @@ struct Message {
     is_history: bool,
     /// The shared group must not get it from a later pull.
     skipped_at: Option<Instant>,
+    /// The attribute was removed at this time, so the message may be in the retry topic when a later member starts.
+    removed_at: Option<Instant>,
     progress: [Progress; 2],
 }
 
@@ -126,6 +132,8 @@ pub struct Ledger {
     /// It grows whenever a connection may break.
     connection_epoch: u64,
     has_crashed: bool,
+    /// A running member keeps its offset in a deleted retry topic, and so it may skip later retries.
+    has_lost_retries: bool,
     replayed_history: [usize; 2],
     hanging_ends: CancellationToken,
 }
@@ -158,6 +166,7 @@ impl Ledger {
             is_in_fault: false,
             connection_epoch: 0,
             has_crashed: false,
+            has_lost_retries: false,
             replayed_history: [0; 2],
             hanging_ends: CancellationToken::new(),
         }
@@ -173,6 +182,7 @@ impl Ledger {
             is_deleted: false,
             is_history: false,
             skipped_at: None,
+            removed_at: None,
             progress,
         });
         self.review_claims(self.messages.len() - 1);
@@ -186,9 +196,10 @@ impl Ledger {
     pub fn remove_attribute(&mut self) {
         self.has_attribute = false;
         self.new_claims = self.new_claims.map(|claim| if claim == Claim::Certain { claim } else { Claim::None });
-        // The late commit of an ordinary member can undo a skip.
         for message in &mut self.messages {
+            // The late commit of an ordinary member can undo a skip.
             message.skipped_at = None;
+            message.removed_at.get_or_insert_with(Instant::now);
         }
         self.review_claims(0);
     }
@@ -227,6 +238,7 @@ impl Ledger {
 
     /// The groups have lost their retry topics and their dead letters.
     pub fn retries_were_deleted(&mut self) {
+        self.has_lost_retries = true;
         for progress in self.messages.iter_mut().flat_map(|message| &mut message.progress) {
             if progress.was_sent_back || progress.may_be_dead_letter {
                 progress.claim = Claim::None;
@@ -254,6 +266,11 @@ impl Ledger {
         if matches!(fault, ServerFault::KillMaster | ServerFault::FailOver(Fault::Kill)) {
             self.has_crashed = true;
             self.forget_history();
+        }
+        if matches!(fault, ServerFault::KillMaster | ServerFault::FailOver(_)) {
+            for message in &mut self.messages {
+                message.skipped_at.take_if(|time| time.elapsed() < SKIP_RECORDING_TIME);
+            }
         }
         for member in 0..self.members.len() {
             self.disconnect(MemberId(member));
@@ -310,6 +327,7 @@ impl Ledger {
             is_registered: false,
             is_suspended: false,
             is_hanging: false,
+            joined_at: None,
             ended_at: None,
         });
         self.review_claims(0);
@@ -322,12 +340,17 @@ impl Ledger {
 
     /// Notes that the master has accepted a heartbeat that was sent in this epoch.
     pub fn register(&mut self, member: MemberId, epoch: u64) {
+        self.members[member.0].joined_at.get_or_insert_with(Instant::now);
         self.members[member.0].is_registered |= epoch == self.connection_epoch && !self.is_in_fault;
     }
 
     pub fn disconnect(&mut self, member: MemberId) {
         self.connection_epoch += 1;
         self.members[member.0].is_registered = false;
+        if self.members[member.0].is_suspended {
+            // The broker cannot tell that the old offset on the new connection dates from shared queues.
+            self.forget_history();
+        }
         self.review_claims(0);
     }
 
@@ -347,16 +370,19 @@ impl Ledger {
 
     /// Judges the call of a listener, which sees this topic in the message, and returns what the listener does.
     pub fn deliver(&mut self, member: MemberId, body: &str, topic: Option<usize>, pulled_at: Instant) -> Outcome {
-        let Member { side, ref name, subscription, is_hanging, .. } = self.members[member.0];
+        let Member { side, ref name, subscription, is_hanging, joined_at, .. } = self.members[member.0];
         let message = &mut self.messages[index_of(body)];
         let progress = &mut message.progress[side as usize];
         // Each member of an ordinary group reads the retry topic too, and no skip of the original topic affects it.
         let is_retry = progress.was_sent_back;
-        if topic != Some(message.topic) || !is_retry && !subscription.wants(message.topic, message.tag) {
+        let has_joined_later = message.removed_at.is_some_and(|time| joined_at.is_none_or(|joined| time < joined));
+        let may_be_copy = is_retry || side == Side::Shared && has_joined_later;
+        if topic != Some(message.topic) || !may_be_copy && !subscription.wants(message.topic, message.tag) {
             let text = format!("{side:?} {name} {subscription:?} has got {body} of T{} as {topic:?}", message.topic);
             self.violation.get_or_insert(Violation::NotSubscribed(text));
         }
-        if side == Side::Shared && !is_retry && message.skipped_at.is_some_and(|time| time < pulled_at) {
+        let may_survive_skip = is_retry || message.removed_at.is_some();
+        if side == Side::Shared && !may_survive_skip && message.skipped_at.is_some_and(|time| time < pulled_at) {
             self.violation.get_or_insert(Violation::SkippedMessageReturned(format!("{name} has got {body}")));
         }
         if message.is_history && progress.is_complete {
@@ -381,7 +407,11 @@ impl Ledger {
     }
 
     pub fn note_send_back(&mut self, side: Side, body: &str) {
-        self.messages[index_of(body)].progress[side as usize].was_sent_back = true;
+        let progress = &mut self.messages[index_of(body)].progress[side as usize];
+        progress.was_sent_back = true;
+        if self.has_lost_retries {
+            progress.claim = Claim::None;
+        }
     }
 
     pub fn hanging_ends(&self) -> CancellationToken {

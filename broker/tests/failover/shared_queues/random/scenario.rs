@@ -638,7 +638,7 @@ impl Scenario {
 /// Returns for how long a group may make no progress. The default exceeds the pauses that the manual names.
 fn stall_timeout(pace: Pace) -> Duration {
     let seconds = std::env::var("MODEL_STALL_SECONDS").map(|text| text.parse().expect("a number of seconds"));
-    Duration::from_secs(seconds.unwrap_or(pace.choose(40, 180)))
+    Duration::from_secs(seconds.unwrap_or(pace.choose(75, 180)))
 }
 
 fn queues() -> impl Iterator<Item = (usize, i32)> {

@@ -99,6 +99,8 @@ struct Subscriber {
     known_from: Option<Instant>,
     /// They have forgotten it at this time.
     forgotten_at: Option<Instant>,
+    /// The messages before this number may have been in the retry topic when it started.
+    may_get_copies_before: usize,
 }
 
 pub(super) struct Figures {
@@ -119,6 +121,8 @@ pub(super) struct Ledger {
     longest_pause: [Duration; 2],
     /// The deletion of a group may take the retries of the messages before this number with it.
     retries_deleted_before: usize,
+    /// The end of shared queues may have copied the messages before this number to the retry topic.
+    copied_before: usize,
     /// The messages that a member of the shared group has got without a subscription.
     unsubscribed: BTreeSet<usize>,
     /// The skipped messages that have killed a member of the shared group afterwards.
@@ -182,7 +186,12 @@ impl Ledger {
         }
     }
 
+    pub(super) fn end_sharing(&mut self) {
+        self.copied_before = self.messages.len();
+    }
+
     pub(super) fn delete_groups(&mut self) {
+        self.end_sharing();
         self.retries_deleted_before = self.messages.len();
     }
 }
@@ -203,7 +212,8 @@ fn debt(subscribers: &[Subscriber], topic: Topic, tag: Tag) -> Debt {
 /// Members.
 impl Ledger {
     pub(super) fn add_member(&mut self, subscription: Subscription) {
-        self.subscribers.push(Subscriber { subscription, known_from: None, forgotten_at: None });
+        let may_get_copies_before = self.copied_before;
+        self.subscribers.push(Subscriber { subscription, known_from: None, forgotten_at: None, may_get_copies_before });
         self.review_subscriptions();
     }
 
@@ -243,7 +253,8 @@ impl Ledger {
         let is_wanted = self.subscribers[member].subscription.wants(message.queue.topic, message.tag);
         // In an ordinary group, too, any member may get the retry of a message that a listener has failed or hung in.
         if !is_wanted && fate.rejections == 0 && !fate.has_hung {
-            self.unsubscribed.extend((side == Side::Shared).then_some(number));
+            let may_be_copy = number < self.subscribers[member].may_get_copies_before;
+            self.unsubscribed.extend((side == Side::Shared && !may_be_copy).then_some(number));
             return;
         }
         match word {
@@ -355,20 +366,18 @@ impl Ledger {
     /// Describes the deliveries and dead letters of the shared group that nothing justifies.
     pub(super) fn violations(&self, retries: usize) -> Vec<String> {
         // Go's client rejects a retry of a topic without a callback, and no listener sees that.
-        let topics_differ =
-            |it: &Message| self.subscribers.iter().any(|member| !member.subscription.has_topic(it.queue.topic));
-        let is_unjustified = |message: &Message| {
+        let is_unjustified = |number: &usize| {
+            let message = &self.messages[*number];
             let fate = message.fate(Side::Shared);
-            let has_failed = fate.rejections > retries || fate.rejections > 0 && topics_differ(message);
+            let mut others = self.subscribers.iter().filter(|it| !it.subscription.has_topic(message.queue.topic));
+            let has_failed = fate.rejections > retries
+                || others.any(|member| fate.rejections > 0 || *number < member.may_get_copies_before);
             fate.is_dead_letter
                 && !message.fate(Side::Ordinary).is_dead_letter
                 && !(has_failed || fate.has_hung || message.payload == Payload::Poison)
         };
         let lists = [
-            (
-                "has made dead letters of",
-                Vec::from_iter((0..self.sent()).filter(|it| is_unjustified(&self.messages[*it]))),
-            ),
+            ("has made dead letters of", Vec::from_iter((0..self.sent()).filter(is_unjustified))),
             ("has given members that did not subscribe", self.unsubscribed.iter().copied().collect()),
             ("has delivered after a skip", self.unskipped.iter().copied().collect()),
         ];

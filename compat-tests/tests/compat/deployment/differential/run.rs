@@ -299,6 +299,7 @@ impl Run<'_> {
         let output = self.cluster.mqadmin().run(&alter_command("-consume.mode")).await;
         if output.code == 0 {
             self.is_shared = false;
+            self.ledger().end_sharing();
         } else {
             assert!(output.stderr.contains("must keep consume.mode"), "{output:?}");
             self.log(output.stderr.trim());
