@@ -334,6 +334,8 @@ causes! {
     CertificateExpiry = "certificate-expiry", "Certificate expiry";
     /// A broker's store is in memory, or in the writable layer of its container.
     EphemeralStore = "ephemeral-store", "Ephemeral store";
+    /// Some members of a group with shared queues get ordinary ones.
+    MembersNotSharing = "members-not-sharing", "Members do not share";
 }
 
 impl Serialize for Cause {

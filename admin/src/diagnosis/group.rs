@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_RATE};
+use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_MODE, CONSUME_RATE};
 use remoting::body::diagnostics::{Block, MemberReport, Throttle};
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
@@ -44,7 +44,7 @@ pub(super) fn findings(group: &GroupState, snapshot: Option<&Snapshot>, threshol
     if findings.is_empty() {
         findings.extend(case.throughput());
     }
-    findings.extend([case.past_retention(), case.dead_letters()].into_iter().flatten());
+    findings.extend([case.past_retention(), case.dead_letters(), case.not_sharing()].into_iter().flatten());
     findings
 }
 
@@ -217,7 +217,8 @@ impl<'a> Case<'a> {
         if let Some(finding) = self.rate_limited(throttles) {
             return Some(finding);
         }
-        let throttles = Vec::from_iter(throttles.iter().filter(|(_, throttle)| throttle.key != CONSUME_INFLIGHT));
+        let is_quota = |throttle: &Throttle| ![CONSUME_INFLIGHT, CONSUME_MODE].contains(&throttle.key.as_str());
+        let throttles = Vec::from_iter(throttles.iter().filter(|(_, throttle)| is_quota(throttle)));
         let summary = format!("The quota {} limits its requests for messages.", throttles.first()?.1.key);
         let lines = throttles.iter().map(|(address, throttle)| {
             let (key, ago) = (&throttle.key, duration(Duration::from_millis(throttle.age)));
@@ -302,9 +303,7 @@ impl<'a> Case<'a> {
         let longest = duration(Duration::from_millis(stuck.iter().map(|(_, throttle)| throttle.age).max()?));
         let messages = counted(stuck.iter().map(|(_, throttle)| throttle.count).sum(), "message");
         let line = |(broker, throttle): &&(String, Throttle)| {
-            let address = throttle.address.as_deref().unwrap_or_default();
-            let member = self.members.iter().find(|member| member.address == address);
-            let name = member.map_or(address, |member| &member.client_id);
+            let name = self.member_name(throttle);
             let topic = throttle.topic.as_deref().unwrap_or_default();
             format!("on {broker} the member {name} holds {} of a queue of {topic}", counted(throttle.count, "message"))
         };
@@ -319,6 +318,30 @@ impl<'a> Case<'a> {
                 )
                 .commands([self.command("consumerStatus").flag("-s")]),
         )
+    }
+
+    fn not_sharing(&self) -> Option<Finding> {
+        let reports = self.group.throttles.iter().flatten().filter(|(_, throttle)| throttle.key == CONSUME_MODE);
+        let names: BTreeSet<String> = reports.map(|(_, throttle)| self.member_name(throttle)).collect();
+        names.first()?;
+        let summary = format!("The group shares its queues, except with {}.", counted(names.len() as u64, "member"));
+        Some(
+            self.finding(Cause::MembersNotSharing, Severity::Warning, summary)
+                .evidence(names.iter().map(|name| format!("the member {name} gets ordinary queues")))
+                .advice(
+                    "Only the concurrent push consumers of Java and Go share queues, after they have said what they are. \
+                     Other members repeat the messages of sharing ones. Move them to a group of their own, or remove \
+                     consume.mode.",
+                )
+                .commands([self.command("consumerConnection")]),
+        )
+    }
+
+    /// Returns the client id of the member that a broker has reported, or else its address.
+    fn member_name(&self, report: &Throttle) -> String {
+        let address = report.address.as_deref().unwrap_or_default();
+        let member = self.members.iter().find(|member| member.address == address);
+        member.map_or(address, |member| &member.client_id).to_owned()
     }
 
     fn not_committing(&self) -> Option<Finding> {

@@ -40,7 +40,7 @@ use crate::consume::lite::{LiteParts, LiteTopics};
 use crate::consume::pop::Popper;
 use crate::consume::pull::Puller;
 use crate::consume::pull::cold_limits::ColdControl;
-use crate::consume::shared_groups::SharedGroups;
+use crate::consume::shared_groups::{SharedGroups, SharedGroupsParts};
 use crate::metadata::stats::Stats;
 use crate::metadata::store_origin::StoreOrigin;
 use crate::metadata::tables::groups::Groups;
@@ -330,7 +330,19 @@ impl Parts {
 
     /// The members of the groups with shared queues.
     pub(crate) fn shared_groups(&self) -> &Arc<SharedGroups> {
-        let create = || SharedGroups::new(self.popper.clone(), self.groups.clone(), self.clients.consumers.clone());
+        let create = || {
+            SharedGroups::new(SharedGroupsParts {
+                identity: self.identity.clone(),
+                config: self.config.clone(),
+                topics: self.topics.clone(),
+                static_topics: self.static_topics.clone(),
+                groups: self.groups.clone(),
+                offsets: self.offsets.clone(),
+                consumers: self.clients.consumers.clone(),
+                ha: self.ha.clone(),
+                popper: self.popper.clone(),
+            })
+        };
         self.role_switch.extra.shared_groups.get_or_init(|| Arc::new(create()))
     }
 

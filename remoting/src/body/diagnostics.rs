@@ -303,7 +303,8 @@ pub struct QueueProgress {
 /// Similar requests that a quota has rejected.
 ///
 /// With the key `consume.inflight`, it is a member that makes no progress in a shared queue. `address` then has the
-/// member's port too, `count` is the number of messages that it holds, and `age` is the time without progress.
+/// member's port too, `count` is the number of messages that it holds, and `age` is the time without progress. With the key
+/// `consume.mode`, it is a member with that address that gets ordinary queues although its group shares them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Throttle {

@@ -13,7 +13,7 @@ use remoting::body::heartbeat::{ConsumeFromWhere, ConsumeType, ConsumerData, Mes
 use remoting::server::{ConnHandle, Protocol};
 
 use super::reported::ReportedSubscriptions;
-use super::subscriptions::{GroupSubscriptions, TopicChange};
+use super::subscriptions::{GroupSubscriptions, SubscriptionList, TopicChange};
 use super::{BroadcastMember, Client, Member, RequestedStart};
 use crate::access::filter::ConsumerFilters;
 use crate::access::push::ids_changed;
@@ -73,13 +73,13 @@ struct Group {
     from_where: Option<ConsumeFromWhere>,
     /// The group's `notifyConsumerIdsChangedEnable` at its last heartbeat.
     wants_notices: bool,
+    /// The last time that the broker has left the start of a queue to a member.
+    chose_start_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy)]
 struct MemberDetails {
     start: RequestedStart,
-    /// The last time that the broker has left the start of a queue to the member.
-    chose_start_at: Option<Instant>,
     /// The host of the replica that forwards the member's heartbeats.
     replica: Option<IpAddr>,
 }
@@ -188,7 +188,7 @@ impl Consumers {
             group.from_where = data.consume_from_where;
             group.wants_notices = notify;
             let start = RequestedStart::of(data);
-            let details = MemberDetails { start, chose_start_at: None, replica: None };
+            let details = MemberDetails { start, replica: None };
             group.details.entry(id).or_insert(details).start = start;
             let joined = group.insert(Member { client: client.clone(), seen: now }).is_none();
             if joined {
@@ -312,17 +312,31 @@ impl Consumers {
         details.map_or(RequestedStart::Unknown, |details| details.start)
     }
 
-    /// Records that the member on a connection chooses the start of a queue, so that it has no offset of it for a while.
-    pub(crate) fn note_chosen_start(&self, group: &str, conn: &ConnHandle) {
-        let mut table = self.table.write();
-        if let Some(details) = table.groups.get_mut(group).and_then(|group| group.details.get_mut(&conn.id())) {
-            details.chose_start_at = Some(Instant::now());
+    /// Records that a member chooses the start of a queue, so that it has no offset of it for a while.
+    pub(crate) fn note_chosen_start(&self, group: &str) {
+        if let Some(group) = self.table.write().groups.get_mut(group) {
+            group.chose_start_at = Some(Instant::now());
         }
     }
 
     /// Returns the time of the last [`Consumers::note_chosen_start`].
-    pub(crate) fn chose_start_at(&self, group: &str, conn: &ConnHandle) -> Option<Instant> {
-        self.table.read().groups.get(group)?.details.get(&conn.id())?.chose_start_at
+    pub(crate) fn chose_start_at(&self, group: &str) -> Option<Instant> {
+        self.table.read().groups.get(group)?.chose_start_at
+    }
+
+    /// Returns the distinct subscriptions of a group's members.
+    pub(crate) fn subscription_lists(&self, group: &str) -> Vec<SubscriptionList> {
+        self.table.read().groups.get(group).map(|group| group.subscriptions.lists()).unwrap_or_default()
+    }
+
+    /// Returns the subscriptions of the member on a connection.
+    pub(crate) fn subscriptions_on(&self, group: &str, conn: &ConnHandle) -> Option<SubscriptionList> {
+        self.table.read().groups.get(group)?.subscriptions.list_of(conn.id())
+    }
+
+    /// Returns a number that changes with the filters of the member on a connection, and with those of its group.
+    pub(crate) fn filter_version(&self, group: &str, conn: &ConnHandle) -> u64 {
+        self.table.read().groups.get(group).map_or(0, |group| group.subscriptions.version(conn.id()))
     }
 
     /// The subscription of a connected group to a topic.

@@ -29,6 +29,7 @@ pub(crate) use locks::{LockId, LockRole, Locked, lock_time};
 pub use producers::Producers;
 pub(crate) use running_info::{ClientThreading, RunningInfoRequest};
 pub(crate) use subscription_time::subscription_time;
+pub(crate) use subscriptions::{SubscriptionList, subscription_size};
 pub(crate) use transaction_topics::TransactionCheck;
 
 /// A connected client.

@@ -19,6 +19,9 @@ pub(super) struct GroupSubscriptions {
     merged: HashMap<String, MergedSubscription>,
 }
 
+/// The subscriptions of one member.
+pub(crate) type SubscriptionList = Vec<Arc<SubscriptionData>>;
+
 /// Identifies topics and filters, without their versions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Fingerprint(u64);
@@ -73,6 +76,21 @@ impl GroupSubscriptions {
     /// Returns when the first member has subscribed to a topic (ms since the epoch).
     pub(super) fn started_at(&self, topic: &str) -> Option<i64> {
         Some(self.merged.get(topic)?.started_at)
+    }
+
+    /// Returns the distinct subscriptions of the members.
+    pub(super) fn lists(&self) -> Vec<SubscriptionList> {
+        self.sets.values().map(|set| set.topics.clone()).collect()
+    }
+
+    pub(super) fn list_of(&self, member: u64) -> Option<SubscriptionList> {
+        Some(self.set_of(member)?.topics.clone())
+    }
+
+    /// Returns a number that changes with the filters of the member, and with the distinct filters of the group.
+    pub(super) fn version(&self, member: u64) -> u64 {
+        let own = self.members.get(&member).map_or(0, |member| member.set.0.rotate_left(1));
+        self.sets.keys().fold(own, |version, set| version ^ set.0)
     }
 
     pub(super) fn summary(&self, member: u64) -> Option<SubscriptionSummary> {
@@ -213,7 +231,7 @@ fn fingerprint(sorted: &[&SubscriptionData]) -> Fingerprint {
 }
 
 /// The approximate bytes of a subscription in memory.
-pub(super) fn subscription_size(data: &SubscriptionData) -> usize {
+pub(crate) fn subscription_size(data: &SubscriptionData) -> usize {
     const FIXED: usize = 460;
     /// The first nodes of the sets of tags and codes.
     const SETS: usize = 350;

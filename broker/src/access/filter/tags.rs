@@ -89,7 +89,7 @@ impl TagFilter {
     }
 
     /// `None`: all messages.
-    fn codes(&self) -> Option<&[i32]> {
+    pub(crate) fn codes(&self) -> Option<&[i32]> {
         match &self.codes {
             Codes::All => None,
             Codes::Owned(codes) => Some(codes),

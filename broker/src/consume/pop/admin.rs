@@ -7,12 +7,14 @@ use store::StoreError;
 use super::clock::Timestamp;
 use super::in_flight::FlushScope;
 use super::order::Place;
+use super::shared::returned::Sharing;
 use super::{ALL_QUEUES, Event, Popper, origin};
 use crate::metadata::tables::deletions::Targets;
 
 impl Popper {
     /// Moves a group to new offsets, given by queue id, and saves them. Ordered queues are free afterwards. As in Java,
-    /// messages in flight no longer count as such, but are redelivered unless they are acknowledged.
+    /// messages in flight no longer count as such, but are redelivered unless they are acknowledged. Those of shared
+    /// queues are not.
     pub(crate) fn reset_offsets(
         self: &Arc<Self>,
         group: &str,
@@ -26,6 +28,7 @@ impl Popper {
                 // Without their checkpoints, the new offset alone decides about these messages.
                 let _ = self.flush(queue, state, FlushScope::All);
                 self.discard(queue, state);
+                state.sharing = Sharing::after_reset(offset, self.parts.sender.log_end());
             }
             self.parts.order.clear(Place { topic, group, queue_id });
             self.parts.offsets.assign_reset(group, topic, queue_id, offset);

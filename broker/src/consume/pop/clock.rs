@@ -68,7 +68,7 @@ impl From<Duration> for InvisibleTime {
 }
 
 /// Identifies a checkpoint among those of a group in a queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct CheckpointId {
     pub(super) start: i64,
     pub(super) pop_time: Timestamp,

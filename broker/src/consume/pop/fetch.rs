@@ -19,7 +19,6 @@ use super::order::{self, Attempt, Place};
 use super::popped::MAX_RESPONSE_BYTES;
 use super::ready::{MAX_VISITED_QUEUES, is_wide, queue_count};
 use super::request::Fetch;
-use super::shared::Response;
 use super::{
     ALL_QUEUES, Event, GroupQueue, InitialPosition, MEMORY, ORDERED, Popped, Popper, QueueState, ScanOptions,
     ScanOrder, TopicKind,
@@ -34,24 +33,24 @@ use crate::metadata::tables::topics::Topic;
 use crate::produce::send::random_queue;
 
 /// One pass over the queues.
-struct Scan<'a> {
-    popper: &'a Popper,
+pub(super) struct Scan<'a> {
+    pub(super) popper: &'a Popper,
     config: &'a BrokerConfig,
-    fetch: &'a Fetch,
-    max_messages: usize,
+    pub(super) fetch: &'a Fetch,
+    pub(super) max_messages: usize,
     now: Timestamp,
     read: ReadResult,
-    popped: Popped,
+    pub(super) popped: Popped,
     failure: Option<Refusal>,
 }
 
 /// The queue that a [`Scan`] is at.
 #[derive(Clone, Copy)]
-struct Source<'a> {
+pub(super) struct Source<'a> {
     topic: &'a Topic,
-    kind: TopicKind,
-    positions: &'a Positions<'a>,
-    queue: &'a Arc<GroupQueue>,
+    pub(super) kind: TopicKind,
+    pub(super) positions: &'a Positions<'a>,
+    pub(super) queue: &'a Arc<GroupQueue>,
 }
 
 impl Popper {
@@ -221,7 +220,8 @@ impl<'a> Scan<'a> {
         if queue.is_deleted() || self.fetch.subscription.is_closed() {
             return Ok(());
         }
-        if popper.is_throttled(self.config, &mut state) {
+        // The returned messages of a shared queue count as in flight, and only a pull can take them.
+        if popper.is_throttled(self.config, &mut state) && !self.fetch.is_shared_pull() {
             self.popped.rest += unread();
             return Ok(());
         }
@@ -245,7 +245,10 @@ impl<'a> Scan<'a> {
                 return Ok(());
             }
         }
-        let next = self.take(source, &mut state, position)?;
+        let next = match &self.fetch.claim {
+            Some(claim) => self.take_shared(source, &mut state, claim)?,
+            None => self.take(source, &mut state, position)?,
+        };
         self.popped.leave(source.kind, queue.id(), source.queue.end_read(state).saturating_sub(next));
         Ok(())
     }
@@ -293,7 +296,12 @@ impl<'a> Scan<'a> {
     }
 
     /// Reads from the position on, and adds what it finds to the result. Returns the offset of the next pop.
-    fn take(&mut self, source: Source<'_>, state: &mut QueueState, mut position: Position) -> Result<i64, Refusal> {
+    pub(super) fn take(
+        &mut self,
+        source: Source<'_>,
+        state: &mut QueueState,
+        mut position: Position,
+    ) -> Result<i64, Refusal> {
         let (parts, queue) = (&self.popper.parts, &source.queue.queue);
         let room = self.max_messages.saturating_sub(self.popped.len());
         if room == 0 || !self.popped.accepts(source.kind) || position.next_pop == queue.max_offset() {
@@ -335,10 +343,6 @@ impl<'a> Scan<'a> {
             return Ok(start);
         }
         if !self.popped.has_room_for(self.read.bytes) {
-            return Ok(start);
-        }
-        if self.fetch.claim.as_ref().is_some_and(|claim| !claim.accepts(start)) {
-            self.popped.has_lost_claim = true;
             return Ok(start);
         }
         let id =
@@ -425,10 +429,6 @@ impl<'a> Scan<'a> {
         let durable = self.popper.add_batch(source.queue, state, id, batch).inspect_err(|_| set_next(id.start))?;
         // A later record covers the earlier ones.
         self.popped.durable = durable.or(self.popped.durable.take());
-        if let Some((claim, renewal)) = self.fetch.claim.as_ref().zip(self.fetch.renewal.as_ref()) {
-            let next = self.read.offsets.last().map_or(id.start, |last| last + 1);
-            claim.add(Response { id, revive_queue: self.popped.revive_queue, next, renewal: renewal.clone() });
-        }
         Ok(())
     }
 

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use super::clock::{CheckpointId, InvisibleTime, Timestamp};
 use super::in_flight::{Batch, FlushScope, InFlight};
 use super::record::CheckPoint;
+use super::shared::returned::Sharing;
 use super::{GroupQueue, Popper, QueueState};
 use crate::base::message::refusal::Refusal;
 use crate::metadata::tables::offsets::Position;
@@ -44,20 +45,28 @@ impl Popper {
         batch: Batch,
     ) -> Written {
         let limit = usize::try_from(self.parts.config.load().pop_ck_max_buffer_size).unwrap_or(0);
-        let can_buffer = self.dirty.batches.fetch_add(1, Ordering::Relaxed) < limit
+        let has_room = self.dirty.batches.fetch_add(1, Ordering::Relaxed) < limit;
+        let is_shared = batch.renewal.as_ref().is_some_and(|renewal| renewal.lease.is_some());
+        let can_buffer = has_room
             && InFlight::can_buffer(batch.renewal.as_ref().map_or(batch.invisible_time, |it| it.invisible_time))
-            // The offset of another member would pass a buffered batch. After a crash, it could become the group's offset.
-            && batch.renewal.as_ref().is_none_or(|renewal| renewal.lease.is_none())
+            // After a crash, the members that have passed a buffered batch would have to restart the queue.
+            && !is_shared
             && !self.parts.sender.waits_for_safety();
         state.in_flight.insert(id, batch);
-        if can_buffer {
-            self.mark_dirty(queue, state);
-            return Ok(None);
+        if !can_buffer {
+            match self.flush_batches(queue, state, FlushScope::All) {
+                // Ordinary queues are served on a full disk too.
+                Err(_) if is_shared && has_room => {}
+                written => {
+                    return written.inspect_err(|_| {
+                        state.in_flight.roll_back();
+                        self.dirty.batches.fetch_sub(1, Ordering::Relaxed);
+                    });
+                }
+            }
         }
-        self.flush_batches(queue, state, FlushScope::All).inspect_err(|_| {
-            state.in_flight.roll_back();
-            self.dirty.batches.fetch_sub(1, Ordering::Relaxed);
-        })
+        self.mark_dirty(queue, state);
+        Ok(None)
     }
 
     /// Makes the next periodic flush visit a queue.
@@ -117,6 +126,7 @@ impl Popper {
     /// Forgets what is in flight. The next pop starts at the committed offset.
     pub(super) fn discard(&self, queue: &GroupQueue, state: &mut QueueState) {
         let in_flight = std::mem::take(&mut state.in_flight);
+        state.sharing = Sharing::default();
         self.dirty.batches.fetch_sub(in_flight.buffer().len(), Ordering::Relaxed);
         state.has_unlogged_position = false;
         if let Some(newest) = in_flight.buffer().back().and_then(|id| in_flight.get(*id)?.buffered)

@@ -39,6 +39,14 @@ impl Batch {
     pub(super) fn logged(unacked: Vec<i32>, invisible_time: InvisibleTime) -> Batch {
         Batch { unacked, invisible_time, buffered: None, renewal: None }
     }
+
+    /// Returns when its messages are visible again. Those of a shared queue stay in flight until they are acknowledged.
+    fn timeout(&self, id: CheckpointId) -> Timestamp {
+        match &self.renewal {
+            Some(renewal) if renewal.is_active_lease() => Timestamp(i64::MAX),
+            _ => id.pop_time + self.invisible_time,
+        }
+    }
 }
 
 /// What the flush of a batch needs.
@@ -104,12 +112,18 @@ impl InFlight {
     pub(super) fn insert(&mut self, id: CheckpointId, batch: Batch) {
         let std::collections::hash_map::Entry::Vacant(slot) = self.batches.entry(id) else { return };
         self.messages += batch.unacked.len();
-        self.first_timeout = self.first_timeout.min(id.pop_time + batch.invisible_time);
+        self.first_timeout = self.first_timeout.min(batch.timeout(id));
         self.buffer.extend(batch.buffered.map(|_| id));
         slot.insert(batch);
         if self.batches.len() > self.capacity {
             self.account();
         }
+    }
+
+    /// Adds a batch whose checkpoint is in the log, in place of what is known of it.
+    pub(super) fn replace(&mut self, id: CheckpointId, batch: Batch) {
+        self.messages -= self.batches.remove(&id).map_or(0, |known| known.unacked.len());
+        self.insert(id, batch);
     }
 
     fn account(&mut self) {
@@ -170,9 +184,9 @@ impl InFlight {
         if self.first_timeout >= revived {
             return;
         }
-        self.batches.retain(|id, batch| batch.buffered.is_some() || id.pop_time + batch.invisible_time >= revived);
+        self.batches.retain(|id, batch| batch.buffered.is_some() || batch.timeout(*id) >= revived);
         self.messages = self.batches.values().map(|batch| batch.unacked.len()).sum();
-        let timeouts = self.batches.iter().map(|(id, batch)| id.pop_time + batch.invisible_time);
+        let timeouts = self.batches.iter().map(|(id, batch)| batch.timeout(*id));
         self.first_timeout = timeouts.min().unwrap_or(Timestamp(i64::MAX));
     }
 

@@ -40,8 +40,8 @@ pub struct Popped {
     pub(super) download: Option<Missing>,
     /// The group's rate has allowed no read.
     pub(super) is_throttled: bool,
-    /// The queue has messages that this shared pull may not get, so its client has to pull again.
-    pub(super) has_lost_claim: bool,
+    /// This shared pull must not wait, so that its client pulls again.
+    pub(super) must_repeat: bool,
 }
 
 /// The messages of one queue.

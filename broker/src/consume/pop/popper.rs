@@ -25,6 +25,7 @@ use super::ready::is_wide;
 use super::record::CheckPoint;
 use super::renewal::Owners;
 use super::revive_log::ReviveLog;
+use super::shared::failure::FailedMessage;
 use super::unsent::Returns;
 use super::{GroupQueue, MEMORY, QueueState, Subscription, Subscriptions, TopicKind, WaitingList, origin};
 use crate::access::filter::ConsumerFilters;
@@ -99,6 +100,8 @@ pub struct Popper {
     /// Locked before any queue. Outside controller mode it is empty after the recovery.
     pub(super) logged: Mutex<LoggedCheckpoints>,
     pub(super) clock: PopClock,
+    /// The revival copies these messages of shared queues in its next turn.
+    pub(super) failed_messages: Mutex<Vec<FailedMessage>>,
     /// When this broker started, or last became the master.
     pub(super) serving_since: Mutex<Timestamp>,
 }
@@ -129,6 +132,7 @@ impl Popper {
             revive_progress: Mutex::default(),
             was_killed: AtomicBool::new(was_killed),
             clock: PopClock::default(),
+            failed_messages: Mutex::default(),
             serving_since: Mutex::new(Timestamp::now()),
         };
         if popper.is_in_controller_mode() {

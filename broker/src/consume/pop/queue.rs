@@ -13,6 +13,7 @@ use super::MEMORY;
 use super::clock::RecentIds;
 use super::in_flight::InFlight;
 use super::order::Place;
+use super::shared::returned::Sharing;
 use crate::base::limits::Reservation;
 
 /// How long a thread waits for the lock before its other tasks are moved away.
@@ -39,6 +40,7 @@ pub struct QueueState {
     pub(super) has_unlogged_position: bool,
     /// Whether the next periodic flush visits the queue.
     pub(super) is_dirty: bool,
+    pub(super) sharing: Sharing,
 }
 
 /// The lock of a request that reads the queue.

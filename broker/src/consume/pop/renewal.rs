@@ -21,7 +21,7 @@ use remoting::ResponseCode;
 
 use super::clock::{InvisibleTime, Timestamp};
 use super::in_flight::InFlight;
-use super::shared::lease::{Lease, Release};
+use super::shared::lease::Lease;
 use super::{MEMORY, Popper};
 use crate::access::clients::{Consumers, Departure};
 use crate::base::limits::{self, Priority, Reservation};
@@ -38,14 +38,12 @@ const RELEASE_DELAY: Duration = Duration::from_secs(1);
 /// Ordered batches are dropped after this time.
 const MAX_LIMIT: Duration = Duration::from_secs(24 * 3600);
 const MAX_CLIENT_ID_BYTES: usize = 1024;
-/// The messages of a released lease return after this time.
-const RELEASE_GRACE: Duration = Duration::from_millis(300);
 /// One owner with this id has all leases of a group.
 const LEASE_OWNER: &str = "shared queues";
 /// The stored id of a lease has this prefix.
 const LEASE_PREFIX: &str = "s";
-/// A lease of this run is unknown only after its acknowledgement was written. This time is a safeguard.
-const UNKNOWN_LEASE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A lease of this run is unknown if it was released before the revival has read its checkpoint.
+const UNKNOWN_LEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks the broker to keep the messages of a pop invisible while a client is a member of the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,25 +152,30 @@ impl Renewal {
         end.min(limit).0
     }
 
-    /// Ends a lease, so that its unacknowledged messages return. The one at `timed_out` counts as an attempt.
-    pub(super) fn release(&self, timed_out: Option<i64>) {
-        if let Some(Lease::Granted(release)) = &self.lease {
-            release.get_or_init(|| Release { at: Instant::now(), timed_out });
+    /// Ends a lease after a delay. The first call counts.
+    pub(super) fn release(&self, delay: Duration) {
+        if let Some(Lease::Granted(end)) = &self.lease {
+            end.get_or_init(|| Instant::now() + delay);
             self.owner.membership.generation.fetch_add(1, Ordering::SeqCst);
         }
+    }
+
+    /// Whether it is a lease of this run that was not released.
+    pub(super) fn is_active_lease(&self) -> bool {
+        matches!(&self.lease, Some(Lease::Granted(end)) if end.get().is_none())
     }
 
     fn end_of_lease(&self, lease: &Lease, pop_time: Timestamp) -> i64 {
         let serving_since = Timestamp(self.owner.membership.serving_since.load(Ordering::SeqCst));
         let now = Timestamp::now();
-        let deadline = |time: InvisibleTime| workers::clock::deadline(pop_time.0, (pop_time + time).0);
-        match (lease, lease.release()) {
-            // The revival must first read the acknowledgements from before the release.
-            (_, Some(release)) if release.at.elapsed() < RELEASE_GRACE => now.0,
-            (_, Some(_)) => 0,
-            (Lease::Granted(_), None) => deadline(self.limit),
-            (Lease::Unknown, None) if pop_time < serving_since || pop_time.is_ahead_of(now) => 0,
-            (Lease::Unknown, None) => deadline(self.invisible_time),
+        match lease {
+            Lease::Granted(end) => match end.get() {
+                None => i64::MAX,
+                Some(end) if Instant::now() < *end => now.0,
+                Some(_) => 0,
+            },
+            Lease::Unknown if pop_time < serving_since || pop_time.is_ahead_of(now) => 0,
+            Lease::Unknown => workers::clock::deadline(pop_time.0, (pop_time + self.invisible_time).0),
         }
     }
 
@@ -248,7 +251,7 @@ impl Owners {
         Ok(owner.renewal(id, invisible_time, limit, None))
     }
 
-    /// Creates the lease for the messages of one shared pull.
+    /// Creates the lease for the checkpoints of one shared queue.
     pub(super) fn grant_lease(&self, group: &str) -> Arc<Renewal> {
         let owner = self.find(group, LEASE_OWNER).unwrap_or_else(|| self.insert(group, LEASE_OWNER));
         // A random id does not match that of a checkpoint from an earlier run.
@@ -275,6 +278,15 @@ impl Owners {
     /// Changes whenever the [`Renewal::end`] of any pop may have become earlier.
     pub(crate) fn generation(&self) -> u64 {
         self.membership.generation.load(Ordering::SeqCst)
+    }
+
+    /// Returns when this broker started, or last became the master.
+    pub(super) fn serving_since(&self) -> Timestamp {
+        Timestamp(self.membership.serving_since.load(Ordering::SeqCst))
+    }
+
+    pub(super) fn consumers(&self) -> Option<&Arc<Consumers>> {
+        self.membership.consumers.get()
     }
 
     /// Starts the grace period. Connections to this broker as a replica say nothing about the owners.

@@ -86,7 +86,7 @@ pub(super) struct Fetch {
     pub(super) renewal: Option<Arc<Renewal>>,
     pub(super) rate_limiter: Option<Arc<RateLimiter>>,
     /// Only the pull of a shared queue has a claim.
-    pub(super) claim: Option<Box<Claim>>,
+    pub(super) claim: Option<Arc<Claim>>,
 }
 
 impl Fetch {
@@ -108,7 +108,7 @@ impl Fetch {
     }
 
     pub(super) fn is_shared_pull(&self) -> bool {
-        self.renewal.as_ref().is_some_and(|renewal| renewal.lease.is_some())
+        self.claim.is_some()
     }
 }
 

@@ -184,6 +184,17 @@ impl ReviveLog {
         self.put(topic, queue_id, properties, ack.pop_time.min(now_millis()), &body)
     }
 
+    /// Stores an acknowledgement of a shared queue. Like its checkpoint, it does not need replicas.
+    pub(super) fn put_shared_ack(&self, queue_id: i32, ack: &Ack<'_>) -> Result<(), Refusal> {
+        let body = fastjson::to_vec(ack).unwrap_or_default();
+        let properties = header(BATCH_ACK, &ack.unique_key());
+        let mut recent_acks = self.recent_acks.lock();
+        if let Some(keys) = &mut *recent_acks {
+            keys.insert(ack.key(&self.identity.name));
+        }
+        self.put_now(&self.topic, queue_id, properties, &body).map(drop)
+    }
+
     /// Stores a checkpoint without messages, for its offset of the group. It arrives at once.
     ///
     /// # Errors
@@ -226,7 +237,24 @@ impl ReviveLog {
         if let Some(renewal) = renewal {
             append(&mut properties, OWNER, &renewal.to_string());
         }
-        self.put(topic, queue_id, properties, due, &fastjson::to_vec(point).unwrap_or_default())
+        let body = fastjson::to_vec(point).unwrap_or_default();
+        match renewal {
+            Some(Renewal { lease: Some(_), .. }) => self.put_now(topic, queue_id, properties, &body),
+            _ => self.put(topic, queue_id, properties, due, &body),
+        }
+    }
+
+    /// Stores a record that is due, even while replicas are missing. Ordinary pulls are served then too.
+    fn put_now(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        mut properties: Properties,
+        body: &[u8],
+    ) -> Result<Option<Durable>, Refusal> {
+        let now = now_millis();
+        properties.append(Known::TimerDeliverMs, itoa::Buffer::new().format(now).as_bytes());
+        self.sender.put_without_quorum(topic, queue_id, &self.message(body, now), &mut properties)
     }
 
     fn put(

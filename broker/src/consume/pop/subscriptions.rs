@@ -291,6 +291,11 @@ impl Subscription {
         Arc::strong_count(self) > 1 || self.queues.read().values().any(is_busy)
     }
 
+    /// Returns how many requests wait for a queue. The call takes no lock of the waiting list.
+    pub(super) fn waiting_for(&self, queue_id: i32) -> usize {
+        self.poll(queue_id).waiters.load(Ordering::SeqCst)
+    }
+
     /// Whether requests wait for its messages.
     pub(super) fn has_waiting(&self) -> bool {
         self.polls.read().iter().any(|poll| poll.waiters.load(Ordering::SeqCst) > 0)

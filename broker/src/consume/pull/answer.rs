@@ -69,13 +69,13 @@ impl Puller {
             Ok(checked) => checked,
             Err(rejection) => return self.reject_or_ask(cx, &config, header, &request, rejection),
         };
-        if has_shared_queues(&checked.group)
-            && let Some(groups) = shared_groups.filter(|_| !lite)
+        if let Some(groups) = shared_groups.filter(|_| !lite)
+            && (has_shared_queues(&checked.group) || groups.former_members.exist())
         {
             let is_static = logical.is_some();
             let pull =
                 GroupPull { config: &config, header, request: &request, checked: &checked, is_static, principal };
-            if let Some(outcome) = self.answer_shared(cx, groups, &pull) {
+            if let Some(outcome) = self.answer_shared(cx, groups, &pull, &mut commit_offset) {
                 return outcome;
             }
         }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use config::BrokerConfig;
-use remoting::body::heartbeat::SubscriptionData;
+use remoting::attributes::has_shared_queues;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::header::PullMessage;
 use remoting::server::{ConnHandle, Cx, Outcome, ReplyTo};
@@ -17,12 +17,20 @@ use store::lmq::is_lmq;
 use super::wait::stopping;
 use super::{Checked, Page, Puller, Request, Status};
 use crate::access::authorization::Principal;
+use crate::access::clients::{ClientThreading, RequestedStart};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::Popper;
-use crate::consume::pop::shared::{PullResponder, Pulled, SharedPull};
-use crate::consume::shared_groups::{Member, Service, SharedGroups};
+use crate::consume::pop::shared::{GroupTopic, PullResponder, Pulled, SharedPull};
+use crate::consume::shared_groups::{Alignment, ConsumedQueue, Member, Service, SharedGroups};
 use crate::metadata::tables::topics::Topic;
 use crate::produce::send::Durable;
+
+/// A response waits at most so long until its checkpoint is as durable as a send.
+const MAX_CHECKPOINT_WAIT: Duration = Duration::from_secs(1);
+/// After such a wait has failed, responses do not wait for this time. Ordinary pulls do not depend on the disk or on replicas.
+const UNCONFIRMED_TIME: Duration = Duration::from_secs(15);
+/// A slave delays its redirection by this time, because a client that knows no master pulls again at once.
+const REDIRECT_DELAY: Duration = Duration::from_millis(100);
 
 /// A pull of a group with shared queues, after its checks.
 pub(super) struct GroupPull<'a> {
@@ -38,11 +46,11 @@ pub(super) struct GroupPull<'a> {
 struct WaitingPull {
     reply_to: ReplyTo,
     puller: Arc<Puller>,
-    runtime: tokio::runtime::Handle,
+    groups: Arc<SharedGroups>,
     group: Arc<SubscriptionGroupConfig>,
     topic: Arc<Topic>,
     empty_page: Page,
-    subscription: Option<Arc<SubscriptionData>>,
+    audience_version: u64,
 }
 
 /// The response to a shared pull.
@@ -59,78 +67,164 @@ enum Response {
     Error(Reply),
 }
 
+impl GroupPull<'_> {
+    /// Returns the client's commit. A client omits the flag for the offset 0, which is a commit like any other here.
+    fn commit(&self) -> Option<i64> {
+        let has_flag = self.header.sys_flag & PullMessage::COMMIT_OFFSET_FLAG != 0;
+        self.header.commit_offset.filter(|offset| *offset == 0 || has_flag)
+    }
+
+    fn queue(&self) -> ConsumedQueue<'_> {
+        ConsumedQueue { group: self.request.group, topic: self.request.topic, queue_id: self.request.queue_id }
+    }
+
+    /// Returns the page that makes the client pull from the master, at this offset.
+    fn pull_again(&self, offset: i64) -> Page {
+        Page { suggest: 0, ..Page::pull_again(self.config, self.checked, offset) }
+    }
+}
+
 impl Puller {
-    /// Handles the pull, unless its client gets ordinary queues.
+    /// Handles the pull, unless its client gets ordinary queues. Then it removes a commit that must not count.
     pub(super) fn answer_shared(
         self: &Arc<Self>,
         cx: &mut Cx<'_>,
         groups: &Arc<SharedGroups>,
         pull: &GroupPull<'_>,
+        commit: &mut Option<i64>,
     ) -> Option<Outcome> {
+        if !has_shared_queues(&pull.checked.group) {
+            return self.redirect_former_member(cx, groups, pull, commit);
+        }
         let language = cx.request().language;
+        let committed = groups.committed_offset(cx.conn(), pull.queue());
         match groups.service_in_shared_group(&pull.checked.group, cx.conn(), language) {
             Some(Service::Ordinary) => None,
-            Some(Service::Shared(member)) => Some(self.pull_as_member(cx, groups, &member, pull)),
-            None => {
-                let page = Page::pull_again(pull.config, pull.checked, pull.header.queue_offset);
-                let groups = groups.clone();
-                let group = pull.checked.group.clone();
-                let conn = cx.conn().clone();
-                Some(Outcome::Later(Box::pin(async move {
-                    groups.try_identify(group.name(), &conn, language).await.map_or_else(Reply::from, |_| reply(&page))
-                })))
+            Some(Service::Unverified) => {
+                commit.take_if(|offset| !groups.may_commit_unverified(pull.queue(), *offset));
+                None
             }
+            // Only the result of a pull changes the broker that a client pulls from.
+            Some(Service::Shared(_)) if self.parts.identity.role.is_slave() && !pull.config.enable_controller_mode => {
+                let response = Response::After(REDIRECT_DELAY, pull.pull_again(pull.request.offset));
+                Some(Outcome::Later(Box::pin(response.into_reply(groups.clone(), cx.conn().clone()))))
+            }
+            Some(Service::Shared(member)) => {
+                Some(self.pull_as_member(cx, groups, &member, pull, committed).unwrap_or_else(Outcome::from))
+            }
+            None => {
+                self.note_first_pull(pull, committed);
+                let page = pull.pull_again(pull.header.queue_offset);
+                let client = (language, ClientThreading::of(cx.request()));
+                Some(match groups.identify_puller(pull.request.group, cx.conn(), client, pull.commit()) {
+                    Ok(wait) => {
+                        Outcome::Later(Box::pin(async move { wait.await.map_or_else(Reply::from, |()| reply(&page)) }))
+                    }
+                    Err(refusal) => refusal.into(),
+                })
+            }
+        }
+    }
+
+    #[cold]
+    fn redirect_former_member(
+        &self,
+        cx: &Cx<'_>,
+        groups: &SharedGroups,
+        pull: &GroupPull<'_>,
+        commit: &mut Option<i64>,
+    ) -> Option<Outcome> {
+        let queue = pull.queue();
+        let committed = groups.committed_offset(cx.conn(), queue);
+        match groups.former_members.align(cx.conn(), queue, pull.request.offset, committed) {
+            Alignment::Served { min_commit } => {
+                commit.take_if(|offset| *offset < min_commit);
+                None
+            }
+            Alignment::Forward(offset) => Some(reply(&pull.pull_again(offset)).into()),
+            Alignment::Restart(offset) => Some(reply(&Page::reset(pull.checked, offset)).into()),
         }
     }
 
     fn pull_as_member(
         self: &Arc<Self>,
         cx: &mut Cx<'_>,
-        groups: &SharedGroups,
+        groups: &Arc<SharedGroups>,
         member: &Member,
         pull: &GroupPull<'_>,
-    ) -> Outcome {
+        committed: Option<i64>,
+    ) -> Result<Outcome, Refusal> {
         let GroupPull { config, header, request, checked, .. } = *pull;
-        if let Err(refusal) = self.check_shared(member, pull) {
-            return refusal.into();
-        }
+        self.check_shared(member, pull)?;
+        member.note_main_connection();
         checked.group_pulls.state.note_shared_pull(now_millis());
+        self.note_first_pull(pull, committed);
         let timeout =
             header.suspend_timeout_millis.filter(|_| header.sys_flag & PullMessage::SUSPEND_FLAG != 0).unwrap_or(0);
+        let conn = cx.conn().clone();
         let shared_pull = SharedPull {
             topic: &checked.topic,
             group: &checked.group,
             queue_id: request.queue_id,
             offset: request.offset,
-            // A client omits the flag for the offset 0, which is a commit like any other here.
-            commit: header
-                .commit_offset
-                .filter(|offset| *offset == 0 || header.sys_flag & PullMessage::COMMIT_OFFSET_FLAG != 0),
+            commit: pull.commit(),
             max_messages: request.wanted_messages(),
-            filter: &checked.filter,
             timeout: Duration::from_millis(u64::try_from(timeout).unwrap_or(0)),
+            start: committed.unwrap_or_else(|| self.start_of_group(pull, &conn)),
         };
+        // A pull before its heartbeat is not filtered, and the client would drop the messages of other members.
+        let version = header.sub_version.filter(|_| checked.hints.filters_by_tags);
+        let filter = version.and_then(|version| member.reported_tags(request.topic, version));
+        let audience_version = groups.audience_version(request.group, &conn);
+        let place = GroupTopic { group: request.group, topic: request.topic };
+        let filter = filter.unwrap_or_else(|| checked.filter.clone());
+        let audience = groups.audience(&self.parts.filters, member, place, filter, audience_version)?;
         // Only the master serves shared queues, so the page suggests no other broker.
         let empty_page = Page { suggest: 0, ..Page::nothing_new(config, checked, request.offset) };
-        let pulled = groups.popper.pull_shared(config, &member.queues, &shared_pull, || {
+        let pulled = groups.popper.pull_shared(config, &member.queues, &shared_pull, audience, || {
             let waiting = WaitingPull {
                 reply_to: cx.park().ok_or_else(|| Refusal::new(ResponseCode::SYSTEM_BUSY, cx.park_limit_remark()))?,
                 puller: self.clone(),
-                runtime: groups.popper.runtime.clone(),
+                groups: groups.clone(),
                 group: checked.group.clone(),
                 topic: checked.topic.clone(),
                 empty_page,
-                subscription: self.subscription_on(request.group, request.topic, cx.conn()),
+                audience_version,
             };
             Ok((waiting, (pull.principal)()))
         });
-        match pulled.map(|pulled| self.response(empty_page, pulled)) {
+        Ok(match pulled.map(|pulled| self.response(empty_page, pulled)) {
             None => Outcome::Parked,
             Some(Response::Now(page, records)) => {
                 cx.write_with(page.code, page.remark(), &page, |out| append(&records, out))
             }
-            Some(response) => Outcome::Later(Box::pin(response.into_reply(cx.conn().clone()))),
+            Some(response) => Outcome::Later(Box::pin(response.into_reply(groups.clone(), conn))),
+        })
+    }
+
+    /// Records that the group reads the queue, as an ordinary pull does. So a topic that is created again starts at its first
+    /// message, and a new group starts where its first member has chosen to.
+    fn note_first_pull(&self, pull: &GroupPull<'_>, committed: Option<i64>) {
+        let (pulls, Request { queue_id, offset, .. }) = (&pull.checked.group_pulls.state, *pull.request);
+        if pulls.offsets.lock().contains_key(&queue_id) {
+            return;
         }
+        self.parts.offsets.record_pull(pulls, queue_id, committed.unwrap_or(offset).min(offset), || {
+            if committed.is_none() {
+                pulls.first_offsets.lock().insert(queue_id, offset);
+            }
+        });
+    }
+
+    /// Returns where a group without an offset starts. A member's own offset says only how far that member has pulled.
+    fn start_of_group(&self, pull: &GroupPull<'_>, conn: &ConnHandle) -> i64 {
+        let Request { group, topic, queue_id, offset, .. } = *pull.request;
+        let wants_all = || self.parts.consumers.requested_start(group, conn) == RequestedStart::FirstMessage;
+        if self.parts.offsets.has_reuse(group, topic, queue_id) || pull.commit().is_none() && wants_all() {
+            return 0;
+        }
+        let first_pull = pull.checked.group_pulls.state.first_offsets.lock().get(&queue_id).copied();
+        first_pull.into_iter().chain(pull.commit()).fold(offset, i64::min)
     }
 
     fn check_shared(&self, member: &Member, pull: &GroupPull<'_>) -> Result<(), Refusal> {
@@ -147,10 +241,6 @@ impl Puller {
             "the queues of {topic} cannot be shared, because {obstacle}: remove consume.mode from the group {group}"
         );
         Err(Refusal::new(ResponseCode::NO_PERMISSION, remark))
-    }
-
-    fn subscription_on(&self, group: &str, topic: &str, conn: &ConnHandle) -> Option<Arc<SubscriptionData>> {
-        self.parts.consumers.find_for_pull(group, topic, Some(conn.id()))?.0.subscription
     }
 
     fn response(&self, empty_page: Page, pulled: Pulled) -> Response {
@@ -184,8 +274,7 @@ impl PullResponder for WaitingPull {
 
     fn has_new_filter(&self) -> bool {
         let (group, topic) = (self.group.name(), self.topic.topic_name.as_str());
-        let current = self.puller.subscription_on(group, topic, self.reply_to.conn());
-        current.as_ref().map(Arc::as_ptr) != self.subscription.as_ref().map(Arc::as_ptr)
+        self.groups.audience_version(group, self.reply_to.conn()) != self.audience_version
             || self.puller.parts.groups.is_read_forbidden(group, topic)
     }
 
@@ -197,22 +286,19 @@ impl PullResponder for WaitingPull {
             }
             Response::Error(reply) => reply_to.send(&reply),
             response => {
-                let reply = response.into_reply(reply_to.conn().clone());
-                self.runtime.spawn(async move { reply_to.send(&reply.await) });
+                let reply = response.into_reply(self.groups.clone(), reply_to.conn().clone());
+                self.groups.popper.runtime.spawn(async move { reply_to.send(&reply.await) });
             }
         }
     }
 }
 
 impl Response {
-    async fn into_reply(self, conn: ConnHandle) -> Reply {
+    async fn into_reply(self, groups: Arc<SharedGroups>, conn: ConnHandle) -> Reply {
         match self {
             Response::Now(page, records) => reply_with(&page, &records),
             Response::Deferred { page, records, is_cold, durable } => {
-                // After an error the client repeats its pull, which returns the messages.
-                if let Err(refusal) = Popper::confirm_ordered(durable).await {
-                    return refusal.into();
-                }
+                await_checkpoint(&groups, durable).await;
                 let _reservation = conn.reserve_response(records.iter().map(|record| record.len()).sum()).await;
                 if !is_cold {
                     return reply_with(&page, &records);
@@ -226,6 +312,17 @@ impl Response {
             }
             Response::Error(reply) => reply,
         }
+    }
+}
+
+/// Waits until a checkpoint is as durable as a send. A failure is no error: if the checkpoint is lost, so is the move of the
+/// group's position, and the messages are delivered again.
+async fn await_checkpoint(groups: &SharedGroups, durable: Option<Durable>) {
+    if durable.is_none() || groups.unconfirmed_until.lock().is_some_and(|until| Instant::now() < until) {
+        return;
+    }
+    if !matches!(tokio::time::timeout(MAX_CHECKPOINT_WAIT, Popper::confirm_ack(durable)).await, Ok(Ok(()))) {
+        *groups.unconfirmed_until.lock() = Some(Instant::now() + UNCONFIRMED_TIME);
     }
 }
 

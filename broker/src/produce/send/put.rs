@@ -140,6 +140,20 @@ impl Sender {
         self.append(&self.parts.store.queue_or_create(topic, queue_id), message, Origin::Client, properties).map(drop)
     }
 
+    /// Stores a record of the broker itself at once, even if there are too few replicas. It returns what a send would wait for,
+    /// unless a send would be rejected.
+    pub(crate) fn put_without_quorum(
+        &self,
+        topic: &str,
+        queue_id: i32,
+        message: &Message<'_>,
+        properties: &mut Properties,
+    ) -> Result<Option<Durable>, Refusal> {
+        let queue = self.parts.store.queue_or_create(topic, queue_id);
+        let appended = self.append(&queue, message, Origin::Client, properties)?;
+        Ok(self.need(true).ok().and_then(|need| self.durable(need, appended.end)))
+    }
+
     /// What a send waits for whose message is the last of the log.
     pub(crate) fn durable_at_end(&self) -> Result<Option<Durable>, Refusal> {
         Ok(self.durable(self.need(true)?, self.log_end()))

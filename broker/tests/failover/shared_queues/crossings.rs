@@ -1,21 +1,17 @@
-//! Shared queues together with retention, tiered storage, clock steps and many members.
+//! Shared queues together with retention, tiered storage, a full disk, clock steps and many members.
 
 use futures_util::future::join_all;
 use test_cluster::requests;
 use test_cluster::{Cluster, TestClient};
-use test_support::eventually;
+use test_support::{SmallDisk, eventually};
 
-use super::member::{FIRST, Member, RETRIES, RETRY_TOPIC, TOPIC};
-use super::{bodies, consume_until, send, start};
+use super::member::{FIRST, Member, RETRIES, TOPIC};
+use super::{bodies, consume_rest, consume_until, join, send, start};
 use crate::common::tier::directory_keys;
 
 const FAST_RETENTION: &str =
     "deleteCommitLogFilesInterval=0\ndeleteConsumeQueueFilesInterval=0\ncleanResourceInterval=1000";
 const DAY_MILLIS: i64 = 24 * 3_600_000;
-
-async fn join(cluster: &Cluster, id: &str) -> Member {
-    Member::join(id, TestClient::new(cluster.addr(0))).await
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_and_unread_messages_come_from_tiered_storage() {
@@ -44,6 +40,30 @@ async fn a_member_continues_after_retention_has_deleted_its_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn members_consume_while_the_disk_is_full_and_a_crash_then_loses_nothing() {
+    let Some(disk) = SmallDisk::mount(128) else { return };
+    let builder = Cluster::builder().key("storePathRootDir", disk.path().join("store").display());
+    let mut cluster = start(builder.key("cleanResourceInterval", 1000)).await;
+    let master = cluster.client(0);
+    send(&master, 0..20).await;
+    let (mut a, mut b) = (join(&cluster, "a").await, join(&cluster, "b").await);
+    assert_eq!(a.pull(FIRST).await, bodies(0..4));
+    let filler = disk.fill_to(93);
+    cluster.wait("a full disk", async || cluster.runtime_entry(0, "storeRefusesMessages").await).await;
+    a.consume_all(FIRST);
+    assert_eq!(a.pull(FIRST).await, bodies(4..8));
+    assert_eq!(consume_until(&mut b, &[FIRST], &bodies(8..20)).await, bodies(8..20));
+    cluster.broker(0).kill();
+    drop(a);
+    std::fs::remove_file(filler).unwrap();
+    cluster.broker(0).start().await;
+    b.reconnect(TestClient::new(cluster.addr(0)));
+    b.heartbeat().await.unwrap();
+    let consumed = consume_rest(&cluster.client(0), &mut b, FIRST).await;
+    assert!(bodies(4..8).iter().all(|body| consumed.contains(body)), "{consumed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_step_of_the_clock_neither_takes_messages_from_a_member_nor_delays_their_return() {
     for step in [2 * DAY_MILLIS, -2 * DAY_MILLIS] {
         let mut cluster = start(Cluster::builder()).await;
@@ -55,8 +75,8 @@ async fn a_step_of_the_clock_neither_takes_messages_from_a_member_nor_delays_the
         assert_eq!((a.pull(FIRST).await, b.pull(FIRST).await), (bodies(0..4), bodies(4..8)));
         cluster.broker(0).set_clock_offset(step);
         drop(a);
-        assert_eq!(consume_until(&mut b, &[RETRIES], &bodies(0..4)).await, bodies(0..4), "{step}");
-        assert_eq!(cluster.client(0).max_offset(RETRY_TOPIC, 0).await, 4, "{step}");
+        b.consume_all(FIRST);
+        assert_eq!(consume_until(&mut b, &[FIRST], &bodies(0..4)).await, bodies(0..4), "{step}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Request 307 must not block a client that has only one callback thread.
+//! The broker learns from request 307 which members share. That must not block a client with only one callback thread.
 
 use remoting::{Command, Language, RequestCode, ResponseCode};
 use serde_json::{Value, json};
@@ -7,8 +7,8 @@ use test_cluster::responses::number;
 use test_cluster::{Cluster, TestClient};
 use test_support::eventually;
 
-use super::member::{GROUP, RETRY_TOPIC, TOPIC, concurrent};
-use super::{ORDINARY, SHARED, alter, send, start};
+use super::member::{FIRST, GROUP, Member, RETRY_TOPIC, TOPIC, concurrent};
+use super::{ORDINARY, SHARED, alter, bodies, send, start};
 
 /// Returns a member whose heartbeat has these fields.
 async fn join(cluster: &Cluster, id: &str, fields: &[(&str, &str)]) -> TestClient {
@@ -119,7 +119,6 @@ async fn assert_postponed(member: &TestClient) {
     let response = member.call(pull()).await;
     assert_eq!(ResponseCode(response.code), ResponseCode::PULL_RETRY_IMMEDIATELY);
     assert_eq!(number(&response, "nextBeginOffset"), 0);
-    assert_eq!(member.call(requests::commit_offset(GROUP, TOPIC, 0, 1)).await.code, ResponseCode::SYSTEM_BUSY.0);
     assert_not_asked(member).await;
 }
 
@@ -131,16 +130,66 @@ async fn a_member_that_has_just_chosen_a_start_is_not_asked_when_the_attribute_i
     assert_eq!(start_of(&member, Language::JAVA, TOPIC, 1).await, None);
     alter(&cluster.client(0), SHARED).await;
     assert_postponed(&member).await;
+    // It continues with its ordinary queues meanwhile.
+    send(&cluster.client(0), 0..1).await;
+    eventually(async || member.call(pull()).await.code == ResponseCode::SUCCESS.0).await;
+    assert_not_asked(&member).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_has_blocked_is_not_asked_again_when_it_reconnects() {
+async fn a_member_without_an_offset_is_not_asked_after_a_restart() {
     let cluster = start(Cluster::builder()).await;
-    let blocked = join(&cluster, "small", &[]).await;
-    question(&blocked).await;
-    assert_eq!(blocked.call(pull()).await.code, ResponseCode::PULL_RETRY_IMMEDIATELY.0);
-    blocked.close();
-    let connections = requests::request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", GROUP)]);
-    eventually(async || cluster.client(0).call(connections.clone()).await.code != 0).await;
-    assert_postponed(&join(&cluster, "small", &[]).await).await;
+    let member = TestClient::new(cluster.addr(0));
+    let response = member.call(requests::set(pull(), "commitOffset", -1)).await;
+    assert_eq!(ResponseCode(response.code), ResponseCode::PULL_RETRY_IMMEDIATELY);
+    member.heartbeat("small", GROUP, &[TOPIC]).await;
+    assert_eq!(member.call(requests::commit_offset(GROUP, TOPIC, 0, 1)).await.code, ResponseCode::SYSTEM_BUSY.0);
+    assert_postponed(&member).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_response_without_a_body_is_no_verdict() {
+    let cluster = start(Cluster::builder()).await;
+    let _other = join(&cluster, "other", &[]).await;
+    let member = join(&cluster, "young", &[]).await;
+    let first = question(&member).await;
+    member.respond(&first, Command { code: 0, ..first.clone() }).await;
+    let _responder = tokio::spawn(
+        member.respond_to_all(RequestCode::GET_CONSUMER_RUNNING_INFO, json!({"properties": concurrent()}).to_string()),
+    );
+    eventually(async || member.members(GROUP).await.is_ok_and(|ids| ids == ["young"])).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subclass_of_version_4_shares_before_its_first_heartbeat() {
+    let cluster = start(Cluster::builder()).await;
+    send(&cluster.client(0), 0..8).await;
+    let mut other = super::join(&cluster, "other").await;
+    assert_eq!(other.pull(FIRST).await, bodies(0..4));
+    let report = json!({"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY", "PROP_CONSUMEORDERLY": "false"});
+    let mut subclass = Member::new("subclass", TestClient::new(cluster.addr(0)), report);
+    eventually(async || !subclass.pull(FIRST).await.is_empty()).await;
+    assert_eq!(subclass.cached(FIRST), bodies(4..8));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_vip_connection_belongs_to_the_member_that_pulls() {
+    let cluster = start(Cluster::builder()).await;
+    send(&cluster.client(0), 0..4).await;
+    let mut vip_address = cluster.addr(0);
+    vip_address.set_port(vip_address.port() - 2);
+    let mut clients = Vec::new();
+    for (id, started_at) in [("a", "1"), ("b", "2")] {
+        let mut report = concurrent();
+        report["PROP_CONSUMER_START_TIMESTAMP"] = started_at.into();
+        let main = Member::new(id, TestClient::new(cluster.addr(0)), report.clone()).start().await;
+        clients.push((id, main, Member::new(id, TestClient::new(vip_address), report)));
+    }
+    for (id, _, side) in &mut clients {
+        assert_eq!(side.members().await, [*id]);
+    }
+    let (_, main, side) = &mut clients[0];
+    assert_eq!(main.pull(FIRST).await, bodies(0..4));
+    side.call(requests::commit_offset(GROUP, TOPIC, 0, 4)).await.unwrap();
+    assert_eq!(cluster.client(0).offset(GROUP, TOPIC, 0).await, Some(4));
 }

@@ -27,6 +27,7 @@ pub struct Cache {
     pub next: i64,
     /// It only grows, and is -1 until it is known.
     pub commit: i64,
+    /// The offset of the latest new message.
     highest: i64,
 }
 
@@ -37,6 +38,8 @@ pub struct Member {
     /// The bodies of the messages that it has consumed.
     pub consumed: Vec<String>,
     id: String,
+    /// Each entry has a topic, and `*` or tags of one letter.
+    subscriptions: Vec<(&'static str, &'static str)>,
     report: Value,
     responder: Option<JoinHandle<()>>,
 }
@@ -48,20 +51,44 @@ pub fn concurrent() -> Value {
 impl Member {
     /// Joins the group as a concurrent push consumer, and rebalances.
     pub async fn join(id: &str, client: TestClient) -> Member {
-        let mut member = Member::new(id, client, concurrent());
-        member.heartbeat().await.unwrap();
-        member.members().await;
-        member
+        Member::new(id, client, concurrent()).start().await
+    }
+
+    /// Sends the first heartbeat, and rebalances.
+    pub async fn start(mut self) -> Member {
+        self.heartbeat().await.unwrap();
+        self.members().await;
+        self
+    }
+
+    /// Replaces the subscriptions. Each has a topic, and `*` or tags of one letter, such as `xy`.
+    pub fn subscribed_to(mut self, subscriptions: &[(&'static str, &'static str)]) -> Member {
+        self.subscriptions = subscriptions.to_vec();
+        self
+    }
+
+    fn subscription_set(&self) -> Value {
+        let entry = |&(topic, tags): &(&str, &str)| {
+            let tags = Vec::from_iter(tags.matches(char::is_alphabetic));
+            // Java's hash code of one letter is its number.
+            let codes = Vec::from_iter(tags.iter().map(|tag| tag.as_bytes()[0]));
+            let text = if tags.is_empty() { "*".to_owned() } else { tags.join("||") };
+            json!({"topic": topic, "subString": text, "subVersion": 100, "expressionType": "TAG", "tagsSet": tags, "codeSet": codes})
+        };
+        self.subscriptions.iter().chain(&[(RETRY_TOPIC, "*")]).map(entry).collect()
     }
 
     /// `report` is what it tells the broker about itself.
     pub fn new(id: &str, client: TestClient, report: Value) -> Member {
         let (caches, consumed) = Default::default();
-        Member { client, language: Language::JAVA, caches, consumed, id: id.to_owned(), report, responder: None }
+        let (id, subscriptions) = (id.to_owned(), vec![(TOPIC, "*")]);
+        Member { client, language: Language::JAVA, caches, consumed, id, subscriptions, report, responder: None }
     }
 
     pub async fn heartbeat(&mut self) -> io::Result<Command> {
-        self.call(requests::heartbeat(&self.id, GROUP, &[TOPIC, RETRY_TOPIC])).await
+        let mut body: Value = serde_json::from_slice(&requests::heartbeat(&self.id, GROUP, &[]).body).unwrap();
+        body["consumerDataSet"][0]["subscriptionDataSet"] = self.subscription_set();
+        self.call(requests::with_json(RequestCode::HEART_BEAT, &body)).await
     }
 
     /// Continues on a new connection, with its caches.
@@ -75,7 +102,7 @@ impl Member {
         if self.responder.is_none() {
             // This call opens the connection that the responder reads.
             self.client.try_call(requests::request(RequestCode::UNREGISTER_CLIENT, &[("clientID", "none")])).await?;
-            let body = json!({"properties": self.report}).to_string();
+            let body = json!({"properties": self.report, "subscriptionSet": self.subscription_set()}).to_string();
             self.responder =
                 Some(tokio::spawn(self.client.respond_to_all(RequestCode::GET_CONSUMER_RUNNING_INFO, body)));
         }
@@ -142,9 +169,10 @@ impl Member {
         match code {
             ResponseCode::SUCCESS => {
                 for message in records(&response.body) {
-                    assert!(message.queue_offset >= cache.next.max(cache.commit), "{message:?} is below {cache:?}");
-                    cache.highest = message.queue_offset;
-                    cache.messages.insert(message.queue_offset, message);
+                    let offset = message.queue_offset;
+                    if cache.messages.insert(offset, message).is_none() {
+                        cache.highest = offset;
+                    }
                 }
                 cache.next = number(response, "nextBeginOffset");
             }

@@ -1,9 +1,12 @@
 //! Groups with `consume.mode=SHARED`.
 
 mod crossings;
+mod deployments;
+mod failures;
 mod identification;
 mod member;
 mod operating;
+mod operators;
 mod random;
 mod rules;
 
@@ -14,7 +17,7 @@ use test_cluster::requests::{self, create_group};
 use test_cluster::{Builder, Cluster, TestClient};
 use test_support::eventually;
 
-use self::member::{GROUP, Member, Queue, RETRY_TOPIC, TOPIC};
+use self::member::{FIRST, GROUP, Member, Queue, RETRY_TOPIC, TOPIC};
 
 const SHARED: &str = r#""+consume.mode":"SHARED""#;
 const ORDINARY: &str = r#""-consume.mode":"""#;
@@ -33,6 +36,19 @@ async fn start(builder: Builder) -> Cluster {
         alter(&cluster.client(cluster.master_of(group).await), SHARED).await;
     }
     cluster
+}
+
+async fn join(cluster: &Cluster, id: &str) -> Member {
+    Member::join(id, TestClient::new(cluster.addr(0))).await
+}
+
+/// Starts a broker with eight messages. The members `a` and `b` hold four of them each.
+async fn two_members_with_messages() -> (Cluster, Member, Member) {
+    let cluster = start(Cluster::builder()).await;
+    send(&cluster.client(0), 0..8).await;
+    let (mut a, mut b) = (join(&cluster, "a").await, join(&cluster, "b").await);
+    assert_eq!((a.pull(FIRST).await, b.pull(FIRST).await), (bodies(0..4), bodies(4..8)));
+    (cluster, a, b)
 }
 
 fn bodies(numbers: Range<usize>) -> Vec<String> {
@@ -60,4 +76,16 @@ async fn consume_until(member: &mut Member, queues: &[Queue], expected: &[String
     let mut consumed = member.consumed[before..].to_vec();
     consumed.sort();
     consumed
+}
+
+/// Lets a member consume until the group has acknowledged all messages of the queue. It returns them in their order.
+async fn consume_rest(master: &TestClient, member: &mut Member, queue @ (topic, id): Queue) -> Vec<String> {
+    let before = member.consumed.len();
+    eventually(async || {
+        member.pull(queue).await;
+        member.consume_all(queue);
+        master.offset(GROUP, topic, id).await == Some(master.max_offset(topic, id).await)
+    })
+    .await;
+    member.consumed[before..].to_vec()
 }

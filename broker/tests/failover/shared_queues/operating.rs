@@ -79,6 +79,18 @@ async fn doctor_names_a_member_that_holds_messages_without_progress() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn doctor_names_the_members_that_do_not_share() {
+    let cluster = start(Cluster::builder()).await;
+    let _sharing = Member::join("sharing", TestClient::new(cluster.addr(0))).await;
+    assert_eq!(findings(&cluster, "--quick", "members-not-sharing").await, [""; 0]);
+    let mut report = concurrent();
+    report["PROP_CONSUMEORDERLY"] = "true".into();
+    let _orderly = Member::new("orderly", TestClient::new(cluster.addr(0)), report).start().await;
+    let found = findings(&cluster, "--quick", "members-not-sharing").await.concat();
+    assert!(found.contains("the member orderly gets ordinary queues") && !found.contains("member sharing"), "{found}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn doctor_reports_masters_that_disagree_about_the_mode() {
     let cluster = start(Cluster::builder().masters(2)).await;
     assert_eq!(findings(&cluster, "--quick", "brokers-disagree").await, [""; 0]);

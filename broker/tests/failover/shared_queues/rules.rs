@@ -1,29 +1,13 @@
 //! Each test shows one rule of shared queues.
 
-use std::time::Duration;
-
 use remoting::{Language, RequestCode, ResponseCode};
 use serde_json::{Value, json};
 use test_cluster::requests::{self, create_group, set};
 use test_cluster::{Cluster, Fault, TestClient};
-use test_support::{eventually, eventually_within};
 
 use super::member::{FIRST, GROUP, Member, RETRIES, RETRY_TOPIC, TOPIC, concurrent};
-use super::{ORDINARY, SHARED, alter, bodies, consume_until, send, start};
+use super::{ORDINARY, SHARED, alter, bodies, consume_until, join, send, start, two_members_with_messages};
 use crate::backup::{back_up, restore};
-
-async fn join(cluster: &Cluster, id: &str) -> Member {
-    Member::join(id, TestClient::new(cluster.addr(0))).await
-}
-
-/// Starts a broker with eight messages. The members `a` and `b` hold four of them each.
-async fn two_members_with_messages() -> (Cluster, Member, Member) {
-    let cluster = start(Cluster::builder()).await;
-    send(&cluster.client(0), 0..8).await;
-    let (mut a, mut b) = (join(&cluster, "a").await, join(&cluster, "b").await);
-    assert_eq!((a.pull(FIRST).await, b.pull(FIRST).await), (bodies(0..4), bodies(4..8)));
-    (cluster, a, b)
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_share_a_queue_directly_and_through_the_proxy() {
@@ -41,8 +25,7 @@ async fn members_share_a_queue_directly_and_through_the_proxy() {
     a.commit(FIRST).await.unwrap();
     drop(a);
     assert_eq!(consume_until(&mut b, &[FIRST, RETRIES], &bodies(1..4)).await, bodies(1..4));
-    let returned = &cluster.client(0).messages(RETRY_TOPIC, 0).await[0];
-    assert_eq!((returned.reconsume_times, returned.property("RETRY_TOPIC")), (0, Some(TOPIC)));
+    assert_eq!(cluster.client(0).max_offset(RETRY_TOPIC, 0).await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,7 +130,8 @@ async fn a_commit_counts_after_its_member_has_unregistered() {
     let unregister = requests::request(RequestCode::UNREGISTER_CLIENT, &[("clientID", "a"), ("consumerGroup", GROUP)]);
     a.client.write(unregister).await;
     a.commit(FIRST).await.unwrap();
-    assert_eq!(consume_until(&mut b, &[RETRIES], &bodies(1..4)).await, bodies(1..4));
+    b.consume_all(FIRST);
+    assert_eq!(consume_until(&mut b, &[FIRST], &bodies(1..4)).await, bodies(1..4));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -247,7 +231,8 @@ async fn a_member_that_is_far_ahead_of_its_group_starts_anew() {
     master.ok(requests::batch(TOPIC, 0, "", &[("", "old"); 300])).await;
     let mut a = join(&cluster, "a").await;
     a.caches.insert(FIRST, Default::default());
-    a.caches.get_mut(&FIRST).unwrap().next = 300;
+    let cache = a.caches.get_mut(&FIRST).unwrap();
+    (cache.next, cache.commit) = (300, 300);
     assert_eq!(a.try_pull(FIRST).await.unwrap(), ResponseCode::PULL_NOT_FOUND, "a new group starts at its first pull");
     // The members of a shared queue cannot reset themselves.
     master.update_config("useServerSideResetOffset", false).await;
@@ -264,6 +249,11 @@ async fn unsuitable_topics_groups_and_brokers_get_a_clear_error() {
     let mut a = join(&cluster, "a").await;
     let remark = a.call(requests::pull(GROUP, "Batches", 0, 0, "*")).await.unwrap().remark.unwrap();
     assert!(remark.contains("queue.type=BatchCQ: remove consume.mode from the group G"), "{remark}");
+
+    alter(&master, ORDINARY).await;
+    a = a.subscribed_to(&[("Batches", "*")]).start().await;
+    let response = a.call(create_group(GROUP, &format!(r#","attributes":{{{SHARED}}}"#))).await.unwrap();
+    assert!(response.remark.unwrap().ends_with("because it reads Batches, a topic with queue.type=BatchCQ"));
 
     let lite = create_group("Lite", &format!(r#","attributes":{{{SHARED},"+lite.bind.topic":"T"}}"#));
     assert!(master.call(lite).await.remark.unwrap().contains("lite.bind.topic cannot have consume.mode"));
@@ -340,42 +330,4 @@ async fn under_a_rate_a_shared_queue_keeps_its_turn_when_its_long_poll_ends() {
         response = a.client.response(repeated) => assert_eq!(response.code, ResponseCode::SUCCESS.0),
         _ = a.client.response(newcomer) => panic!("queue 1 has lost its turn"),
     }
-}
-
-/// The shortest timeout is one minute.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn a_message_that_always_hangs_becomes_a_dead_letter_and_its_neighbours_do_not() {
-    let cluster = start(Cluster::builder()).await;
-    let master = cluster.client(0);
-    master.ok(create_group(GROUP, r#","consumeTimeoutMinute":1,"retryMaxTimes":1"#)).await;
-    send(&master, 0..4).await;
-    let mut a = join(&cluster, "a").await;
-    eventually_within(Duration::from_secs(180), async || {
-        for queue in [FIRST, RETRIES] {
-            while let Some(index) = a.pull(queue).await.iter().position(|body| body != "m000") {
-                a.consume(queue, index);
-            }
-        }
-        a.heartbeat().await.unwrap();
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        master.max_offset("%DLQ%G", 0).await > 0
-    })
-    .await;
-    let dead_letters = master.messages("%DLQ%G", 0).await;
-    assert_eq!(Vec::from_iter(dead_letters.iter().map(|it| (&*it.body, it.reconsume_times))), [("m000", 2)]);
-    eventually(async || a.pull(RETRIES).await == bodies(1..4)).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn the_messages_of_a_silent_member_return_without_an_attempt() {
-    let (cluster, _a, mut b) = two_members_with_messages().await;
-    b.consume_all(FIRST);
-    b.commit(FIRST).await.unwrap();
-    b.unregister().await;
-    let master = cluster.client(0);
-    eventually_within(Duration::from_secs(110), async || master.max_offset(RETRY_TOPIC, 0).await == 4).await;
-    let returned = master.messages(RETRY_TOPIC, 0).await;
-    assert!(returned.iter().map(|it| (&it.body, it.reconsume_times)).eq(bodies(0..4).iter().map(|body| (body, 0))));
 }

@@ -69,7 +69,7 @@ impl Completion {
 pub(super) trait Responder: Send {
     /// Whether the client still waits. A pop that it has cancelled takes no messages.
     fn is_open(&self) -> bool;
-    /// Whether the client has changed its filter, which only the client of a shared pull can do while it waits.
+    /// Whether a member of the group has changed its filter while a shared pull waits.
     fn has_new_filter(&self) -> bool {
         false
     }
@@ -177,7 +177,7 @@ impl Popper {
 
     /// Lets a pop that has found nothing wait.
     fn park(self: &Arc<Self>, waiter: Waiter, seen: u64, limits: Limits, popped: Popped) -> Waiters {
-        if popped.has_lost_claim {
+        if popped.must_repeat {
             return self.complete(waiter, Completion::Popped(popped));
         }
         if popped.is_throttled {

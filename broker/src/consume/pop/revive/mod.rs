@@ -13,6 +13,7 @@ mod owned;
 mod queue;
 mod retry;
 mod service;
+mod shared;
 
 pub use retry::{RetryParts, is_in_queue};
 pub use service::{ReviveParts, ReviveService};

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::open::{ACK_GRACE_MILLIS, Expired};
 use crate::base::limits::{self, Reservation};
@@ -33,6 +34,8 @@ pub struct Owned {
     pub point: CheckPoint<'static>,
     pub log_end: Option<u64>,
     pub renewal: Arc<Renewal>,
+    /// For a queue that is no longer shared, its group last had members at this time.
+    members_seen_at: Option<Instant>,
     key: String,
     _memory: Reservation,
 }
@@ -59,8 +62,19 @@ impl OwnedCheckpoints {
         point.next = None;
         self.first_end = self.first_end.min(renewal.end(point.pop_time));
         let _memory = MEMORY.reserve(FIXED_BYTES + 3 * key.len() + size_of_val(&point.distances[..]));
-        self.points.insert(at, Owned { point, log_end, renewal, key, _memory });
+        self.points.insert(at, Owned { point, log_end, renewal, members_seen_at: None, key, _memory });
         self.finish(at, &[]);
+    }
+
+    /// Notes that the group of the checkpoint `at` has members.
+    pub(super) fn note_members(&mut self, at: i64) {
+        if let Some(owned) = self.points.get_mut(&at) {
+            owned.members_seen_at = Some(Instant::now());
+        }
+    }
+
+    pub(super) fn members_seen_at(&self, at: i64) -> Option<Instant> {
+        self.points.get(&at)?.members_seen_at
     }
 
     /// Applies an acknowledgement.
@@ -118,6 +132,13 @@ impl OwnedCheckpoints {
     /// Returns the renewal of the checkpoint `at`.
     pub fn renewal(&self, at: i64) -> Option<Arc<Renewal>> {
         self.points.get(&at).map(|owned| owned.renewal.clone())
+    }
+
+    /// Gives the checkpoint `at` of a shared queue a new lease.
+    pub(super) fn set_lease(&mut self, at: i64, lease: Arc<Renewal>) {
+        if let Some(owned) = self.points.get_mut(&at) {
+            owned.renewal = lease;
+        }
     }
 
     /// The open checkpoints.

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use remoting::body::fastjson;
 use store::record::RecordView;
@@ -10,12 +11,13 @@ use store::{All, Queue, ReadRequest, ReadResult, Store};
 use super::open::{Expired, OpenCheckPoints};
 use super::owned::OwnedCheckpoints;
 use super::retry::{Retried, Retry};
+use super::shared::{Phase, copy_for_ordinary_queues};
 use crate::base::message::properties::Known;
 use crate::base::names;
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
 use crate::consume::pop::record::{ACK, BATCH_ACK, CHECK_POINT, CONFIRMATION, CheckPoint, DONE};
 use crate::consume::pop::revive_log::{Copier, LOG_END, OWNER, REVIVE_GROUP, ReviveLog};
-use crate::consume::pop::shared::lease::Lease;
+use crate::consume::pop::shared::revival::{Disposal, OpenCheckpoint};
 use crate::consume::pop::{GroupQueue, Popper, origin};
 use crate::metadata::tables::offsets::Offsets;
 
@@ -90,9 +92,19 @@ impl ReviveQueue {
         self.revive_all(&overdue, tools);
         for batch in self.owned.expired(now, tools.popper.owners.generation()).chunks(PREFETCHED_CHECKPOINTS) {
             prefetch(batch.iter().map(|(_, expired)| expired), tools);
-            batch.iter().for_each(|(at, expired)| self.release(*at, expired, tools));
+            batch.iter().for_each(|(at, expired)| self.release(*at, expired, Phase::Running, tools));
         }
         self.commit(tools);
+    }
+
+    /// Copies what is left of queues that are no longer shared. Java would not deliver those messages after a rollback.
+    pub(super) fn release_leases(&mut self, tools: &mut Tools<'_>) {
+        let soon = Timestamp::now() + Duration::from_secs(1);
+        for (at, expired) in self.owned.expired(soon.0, tools.popper.owners.generation()) {
+            if self.owned.renewal(at).is_some_and(|renewal| renewal.lease.is_some()) {
+                self.release(at, &expired, Phase::Stopping, tools);
+            }
+        }
     }
 
     /// Stops counting the redelivered messages as in flight. Their copies must be readable.
@@ -213,7 +225,8 @@ impl ReviveQueue {
     fn revive(&mut self, at: i64, expired: &Expired, tools: &mut Tools<'_>) {
         // Without a new checkpoint this one stays open, and is tried again in the next turn.
         let postpone = |offset, tools: &Tools<'_>| self.put_again(&expired.point, offset, tools);
-        let Some(done) = redeliver(expired, None, tools, postpone) else { return self.open.remove(at) };
+        let done = unless_deleted(expired, tools, |tools| redeliver(expired, tools, postpone));
+        let Some(done) = done else { return self.open.remove(at) };
         self.open.finish(at, &done);
         let point = &expired.point;
         let queue = tools.popper.topics.find_queue(&point.topic, &point.group, point.queue_id);
@@ -227,10 +240,31 @@ impl ReviveQueue {
     }
 
     /// Delivers the messages of a checkpoint again whose renewal has ended. Failures are tried again in the next turn.
-    fn release(&mut self, at: i64, expired: &Expired, tools: &mut Tools<'_>) {
-        let renewal = self.owned.renewal(at);
-        let lease = renewal.as_ref().and_then(|renewal| renewal.lease.as_ref());
-        let Some(done) = redeliver(expired, lease, tools, |_, _| false) else { return self.owned.remove(at) };
+    fn release(&mut self, at: i64, expired: &Expired, phase: Phase, tools: &mut Tools<'_>) {
+        let is_shared = self.owned.renewal(at).is_some_and(|renewal| renewal.lease.is_some());
+        let done = unless_deleted(expired, tools, |tools| {
+            if !is_shared || !tools.popper.owns(&expired.point) {
+                return redeliver(expired, tools, |_, _| false);
+            }
+            let Expired { point, log_end, offsets } = expired;
+            match tools.popper.dispose_of(&OpenCheckpoint { point, log_end: *log_end, revive_queue: &self.queue }) {
+                Disposal::Drop => offsets.clone(),
+                Disposal::Wait => Vec::new(),
+                Disposal::Adopted(lease) => {
+                    self.owned.set_lease(at, lease);
+                    Vec::new()
+                }
+                Disposal::Copy { readers, skipped_before } => {
+                    if !readers.is_empty() {
+                        self.owned.note_members(at);
+                    } else if !phase.copies_without_members(self.owned.members_seen_at(at)) {
+                        return Vec::new();
+                    }
+                    copy_for_ordinary_queues(expired, &readers, skipped_before, &mut tools.retry)
+                }
+            }
+        });
+        let Some(done) = done else { return self.owned.remove(at) };
         let point = &expired.point;
         if done.is_empty() {
             return;
@@ -293,31 +327,33 @@ fn prefetch<'e>(checkpoints: impl Iterator<Item = &'e Expired>, tools: &Tools<'_
     store.map_with_downloads(remote, |(queue, offset)| store.queue_record(queue, *offset).map(drop));
 }
 
-/// Copies messages to their retry topic. `postpone` gets the offsets for which that is not possible now, and returns
-/// whether it takes care of them. Returns the offsets that are done; `None` if their topic or group was deleted.
-fn redeliver(
+/// Runs `deliver` while topic and group of a checkpoint cannot be deleted. It returns `None` if one of them was.
+fn unless_deleted<'t, T>(
     expired: &Expired,
-    lease: Option<&Lease>,
-    tools: &mut Tools<'_>,
-    postpone: impl Fn(i64, &Tools<'_>) -> bool,
-) -> Option<Vec<i64>> {
+    tools: &mut Tools<'t>,
+    deliver: impl FnOnce(&mut Tools<'t>) -> T,
+) -> Option<T> {
     let (point, popper) = (&expired.point, tools.popper);
-    let is_own = popper.owns(point);
     let affected = [&point.topic, origin(&point.topic, &point.group), &names::retry_topic(&point.group)];
     let _no_deletion = popper.parts.topics.deletion_lock.shared(affected);
     let is_deleted = popper.is_deleted(point.place(), Timestamp(point.pop_time), expired.log_end);
-    if is_own && (is_deleted || !tools.retry.is_current(point)) {
+    if popper.owns(point) && (is_deleted || !tools.retry.is_current(point)) {
         let (topic, group) = (&point.topic, &point.group);
         tracing::info!(%topic, %group, "popped messages are not delivered again: their topic or group was deleted");
         return None;
     }
+    Some(deliver(tools))
+}
+
+/// Copies messages to their retry topic. `postpone` gets the offsets for which that is not possible now, and returns
+/// whether it takes care of them. Returns the offsets that are done.
+fn redeliver(expired: &Expired, tools: &mut Tools<'_>, postpone: impl Fn(i64, &Tools<'_>) -> bool) -> Vec<i64> {
+    let point = &expired.point;
+    let is_own = tools.popper.owns(point);
     let mut done = Vec::new();
     for &offset in &expired.offsets {
-        let retried = match lease {
-            _ if !is_own => tools.retry.put_from_elsewhere(point, offset),
-            Some(lease) => tools.retry.put_for_pulls(point, offset, lease),
-            None => tools.retry.put(point, offset),
-        };
+        let retried =
+            if is_own { tools.retry.put(point, offset) } else { tools.retry.put_from_elsewhere(point, offset) };
         match retried {
             Retried::Done => _ = tools.revived.insert((point.topic.to_string(), point.group.to_string())),
             Retried::Gone => {}
@@ -326,5 +362,5 @@ fn redeliver(
         }
         done.push(offset);
     }
-    Some(done)
+    done
 }

@@ -15,7 +15,8 @@ use crate::base::message::MessageType;
 use crate::base::message::properties::{Known, Properties};
 use crate::base::names;
 use crate::consume::pop::clock::Timestamp;
-use crate::consume::pop::shared::lease::Lease;
+use crate::consume::pop::order::Place;
+use crate::consume::pop::shared::failure::Failure;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::topics::TopicTable;
@@ -93,7 +94,7 @@ impl Retry {
 
     /// Stores a copy of the message at a queue offset.
     pub fn put(&mut self, point: &CheckPoint<'_>, offset: i64) -> Retried {
-        let record = match self.record(point, offset) {
+        let record = match self.record(point.place(), offset) {
             Ok(record) => record,
             Err(reason) => return reason,
         };
@@ -123,29 +124,27 @@ impl Retry {
         }
     }
 
-    /// Stores a message of a shared pull in the retry topic that the group's members pull. After its last attempt, it
+    /// Stores a message of a shared queue in the retry topic that the group's members pull. After its last failure, it
     /// becomes a dead letter instead.
-    pub(super) fn put_for_pulls(&mut self, point: &CheckPoint<'_>, offset: i64, lease: &Lease) -> Retried {
-        let record = match self.record(point, offset) {
-            Ok(record) => record,
-            Err(reason) => return reason,
-        };
-        let Ok(view) = RecordView::parse(&record) else { return Retried::Gone };
+    pub(super) fn put_for_pulls(&mut self, name: &str, view: &RecordView<'_>, failure: Option<Failure>) -> Retried {
         let RetryParts { topics, groups, forwarder, .. } = &self.parts;
-        let group = groups.get(&point.group).unwrap_or_else(|| Arc::new(SubscriptionGroupConfig::named(&point.group)));
-        let has_timed_out = lease.release().is_some_and(|release| release.timed_out == Some(offset));
-        let is_dead = has_timed_out && view.reconsume_times() >= group.retry_max_times;
-        let topic = if is_dead { names::dlq_topic(&point.group) } else { names::retry_topic(&point.group) };
+        let group = groups.get(name).unwrap_or_else(|| Arc::new(SubscriptionGroupConfig::named(name)));
+        let is_dead = failure.is_some_and(|failure| failure.is_final(&group, view.reconsume_times()));
+        let topic = if is_dead { names::dlq_topic(name) } else { names::retry_topic(name) };
         topics.create_with_queues(&topic, 1);
-        let reconsume_times = view.reconsume_times().saturating_add(i32::from(has_timed_out));
-        let message = NewMessage { reconsume_times, ..copy_of(&view) };
-        self.properties.fill_from(&view, &[Known::Delay]);
-        add_origin(&mut self.properties, &view, &topic);
+        let reconsume_times = view.reconsume_times().saturating_add(i32::from(failure.is_some()));
+        let message = NewMessage { reconsume_times, ..copy_of(view) };
+        self.properties.fill_from(view, &[Known::Delay]);
+        add_origin(&mut self.properties, view, &topic);
         let to = Destination { topic: &topic, queue_id: 0 };
-        let forwarded = forwarder.put_changed(&view, &message, to, &mut self.properties);
+        let forwarded = forwarder.put_changed(view, &message, to, &mut self.properties);
         if is_dead && matches!(forwarded, Forwarded::Done(_)) {
             let position = view.phys_offset();
-            tracing::info!(group = %point.group, offset = position, "a message that always times out became a dead letter");
+            tracing::info!(
+                group = name,
+                offset = position,
+                "a message that always hangs or kills its consumer became a dead letter"
+            );
         }
         self.count(&topic, forwarded)
     }
@@ -184,15 +183,15 @@ impl Retry {
     }
 
     /// The message at a queue offset, or what is to be done without it.
-    fn record(&self, point: &CheckPoint<'_>, offset: i64) -> Result<RecordSlice, Retried> {
+    pub(super) fn record(&self, place: Place<'_>, offset: i64) -> Result<RecordSlice, Retried> {
         let store = &self.parts.store;
-        store.check_restored(&point.topic, point.queue_id).map_err(|_| Retried::Later)?;
-        let queue = store.queue(&point.topic, point.queue_id).ok_or(Retried::Gone)?;
+        store.check_restored(place.topic, place.queue_id).map_err(|_| Retried::Later)?;
+        let queue = store.queue(place.topic, place.queue_id).ok_or(Retried::Gone)?;
         store.with_downloads(|| store.queue_record(&queue, offset)).map_err(|error| {
             if matches!(error, ReadError::Expired) {
-                self.parts.forwarder.count_expired(&point.topic, &point.group);
+                self.parts.forwarder.count_expired(place.topic, place.group);
             }
-            match self.parts.forwarder.unreadable(Some(&point.topic), offset, error) {
+            match self.parts.forwarder.unreadable(Some(place.topic), offset, error) {
                 Forwarded::Later => Retried::Later,
                 _ => Retried::Gone,
             }

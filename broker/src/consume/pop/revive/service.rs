@@ -9,6 +9,7 @@ use workers::{Periodic, Runner, Worker};
 use super::open::ACK_GRACE_MILLIS;
 use super::queue::{ReviveQueue, Tools};
 use super::retry::{Retry, RetryParts};
+use super::shared::copy_failed_messages;
 use crate::consume::pop::clock::Timestamp;
 use crate::consume::pop::revive_log::ReviveLog;
 use crate::consume::pop::{Event, Popper, origin};
@@ -103,6 +104,15 @@ impl ReviveService {
             Duration::from_millis((config.load().revive_interval / TURNS_PER_INTERVAL).clamp(10, 60_000).unsigned_abs())
         };
         runner.run(&mut Periodic::new(interval, |now| self.revive_due(now.wall_millis, &mut queues, &mut tools)));
+        if self.catches_up() {
+            copy_failed_messages(&mut tools);
+        }
+        if self.catches_up() {
+            for queue in queues.values_mut() {
+                queue.read(&tools);
+                queue.release_leases(&mut tools);
+            }
+        }
         // After a rollback, a broker that knows no owners would deliver some acknowledged messages again.
         if self.catches_up() {
             queues.values_mut().for_each(|queue| queue.read(&tools));
@@ -114,6 +124,7 @@ impl ReviveService {
     /// Redelivers the messages whose invisible time has ended by `now` (ms since the epoch).
     fn revive_due(&self, now: i64, queues: &mut Queues, tools: &mut Tools<'_>) {
         tools.gives_up = self.parts.retry.config.load().skip_when_ck_re_put_reach_max_times;
+        copy_failed_messages(tools);
         // The order matters: the timer sees all records that were stored before `now`, and what it has delivered
         // is readable.
         if !self.catches_up() {

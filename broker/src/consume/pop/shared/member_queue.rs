@@ -1,46 +1,57 @@
 //! What one member holds of a shared queue, and what its pulls and commits prove.
 //!
-//! A client keeps the messages of a queue in a cache, and commits the lowest offset in it. So a commit acknowledges the
-//! member's messages below it, *if they have all been in that cache*. These rules make sure of that:
+//! A client keeps the messages of a queue in a cache, and commits the lowest offset in it. Its commit only grows. So a commit
+//! acknowledges a message if it is above that message, and above the offset of the pull that has brought it. That holds only *if
+//! the message has been in the cache*. These rules make sure of that:
 //!
 //! | the event | the consequence |
 //! | --- | --- |
 //! | A pull asks for an offset before the end of a response. | That response was lost, or the cache was dropped. Its messages return. |
 //! | A pull or its commit is beyond what the responses explain. | All messages return. |
 //! | A pull arrives while an earlier one waits. | The earlier one gets no messages, because it belongs to a dropped cache. |
-//! | The commit has not moved for the group's `consumeTimeoutMinute`. | All messages return, and the client must drop its cache. |
+//! | The commit has not moved for the consume timeout. | All messages return, and the client must drop its cache. |
 //! | The commit stays in messages from before this state. | The same applies after [`OLD_MESSAGES_TIMEOUT`]. |
 //!
-//! The queue's own table has the offsets. The lock of a [`MemberQueue`] is taken after that of its queue.
+//! The locks are taken in this order: the queue, the [`MemberQueue`], and the member's [`Activity`].
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
+use super::activity::{Activity, SuspectSlot};
+use super::failure::Failure;
+use super::returned::{History, MESSAGE_BYTES, MessageRef};
 use crate::base::limits::{LimitExceeded, Priority, Reservation};
-use crate::base::message::refusal::Refusal;
-use crate::consume::pop::clock::CheckpointId;
 use crate::consume::pop::renewal::Renewal;
-use crate::consume::pop::{GroupQueue, Handle, MEMORY, Popper, QueueState, TopicKind};
+use crate::consume::pop::{GroupQueue, MEMORY, Popper, QueueState};
 
 /// A client commits every five seconds. After this time without a request, it is frozen or has dropped the queue.
 const MAX_SILENCE: Duration = Duration::from_secs(60);
 /// A client gets this time for the messages that it had before its first shared pull. They block all later commits.
 const OLD_MESSAGES_TIMEOUT: Duration = Duration::from_secs(30);
+/// Go's client and Java's version 4 give a queue up 10 s after they were told to restart it, and take it at their next rebalance.
+const RESTART_TIME: Duration = Duration::from_millis(10_500);
+/// A message that blocks the commit for this time counts as hanging.
+const MIN_HANG_TIME: Duration = Duration::from_secs(5);
+/// A member never holds more messages behind a hanging one. Java's client stops its pulls at a span of 2,000.
+const MAX_MESSAGES_BEHIND_HANG: usize = 2048;
+/// The memory of a [`MemberQueue`] without messages, with the entry that leads to it.
+const FIXED_BYTES: usize = size_of::<MemberQueue>() + 256;
 
 /// See the module documentation.
-pub(crate) struct MemberQueue {
+pub(super) struct MemberQueue {
     pub(super) queue: Arc<GroupQueue>,
     pub(super) state: Mutex<MemberState>,
-    _memory: Reservation,
+    pub(super) activity: Arc<Mutex<Activity>>,
 }
 
 pub(super) struct MemberState {
-    /// The responses with unacknowledged messages, in the order of their offsets.
-    responses: VecDeque<Response>,
+    /// The lease of the queue when the member got its messages.
+    pub(super) lease: Option<Arc<Renewal>>,
+    /// The unacknowledged messages, in the order of their delivery.
+    pub(super) held: Vec<HeldMessage>,
     /// The number of the latest pull.
     pub(super) pull_number: u64,
     /// The highest offset that the client can have learned. It is `None` before the first pull.
@@ -48,27 +59,35 @@ pub(super) struct MemberState {
     /// The client had messages before this offset at its first pull, and has not committed them since that time.
     old_messages: Option<(i64, Instant)>,
     last_request: Instant,
-    /// The member has held its lowest message since this time.
+    /// The member has held its first message since this time.
     pub(super) last_progress: Instant,
+    /// The first message was found to be overtaken at this time.
+    overtaken_at: Option<Instant>,
+    /// The client was told to restart the queue at this time, and has not pulled since.
+    restarted_at: Option<Instant>,
     pub(super) status: Status,
+    memory: Reservation,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
     Active,
-    /// The client's cache has a message that has returned, so the next pull must make it drop the cache.
+    /// The next response must make the client drop its cache, and query its offset again.
     MustRestart,
     /// The member has left, or the queue is no longer shared.
     Closed,
 }
 
-/// One response with messages.
-pub(in crate::consume::pop) struct Response {
-    pub(in crate::consume::pop) id: CheckpointId,
-    pub(in crate::consume::pop) revive_queue: i32,
-    /// The offset at which the client pulls next.
-    pub(in crate::consume::pop) next: i64,
-    pub(in crate::consume::pop) renewal: Arc<Renewal>,
+/// A message that a member holds.
+pub(super) struct HeldMessage {
+    pub(super) message: MessageRef,
+    pub(super) history: History,
+    /// The offset of the pull that has brought it.
+    pub(super) pulled_at: i64,
+    /// The offset at which the client pulls after that response.
+    pub(super) next: i64,
+    pub(super) delivered_at: Instant,
+    pub(super) suspect_slot: Option<SuspectSlot>,
 }
 
 /// The messages that a member holds of one queue.
@@ -79,173 +98,275 @@ pub(crate) struct Holding {
     pub(crate) stalled_for: Duration,
 }
 
-/// Whether a member still uses a queue.
+/// Says what a member does with a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Usage {
+pub(super) enum Usage {
     InUse,
+    /// The client has given the queue up for a restart, and takes it again when it rebalances.
+    AwaitsRebalance,
     Abandoned,
 }
 
+/// Says why a member gives up its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReturnCause {
+    /// Its connection has closed although it has not unregistered.
+    Crash,
+    Other,
+}
+
+impl HeldMessage {
+    /// Whether the message was below the client's offset, so that consuming it does not move the commit. The client commits its
+    /// offset after an empty response instead.
+    fn is_below_pull(&self) -> bool {
+        self.message.offset < self.pulled_at
+    }
+}
+
 impl MemberQueue {
-    pub(super) fn new(queue: Arc<GroupQueue>) -> Result<MemberQueue, LimitExceeded> {
+    pub(super) fn new(queue: Arc<GroupQueue>, activity: Arc<Mutex<Activity>>) -> Result<MemberQueue, LimitExceeded> {
         let now = Instant::now();
         let state = MemberState {
-            responses: VecDeque::new(),
+            lease: None,
+            held: Vec::new(),
             pull_number: 0,
             cursor: None,
             old_messages: None,
             last_request: now,
             last_progress: now,
+            overtaken_at: None,
+            restarted_at: None,
             status: Status::Active,
+            memory: MEMORY.try_reserve(FIXED_BYTES, Priority::Normal)?,
         };
-        // The memory of a batch covers its entry in `responses`.
-        let memory = MEMORY.try_reserve(size_of::<MemberQueue>() + 256, Priority::Normal)?;
-        Ok(MemberQueue { queue, state: Mutex::new(state), _memory: memory })
+        Ok(MemberQueue { queue, state: Mutex::new(state), activity })
     }
 
     /// Applies a commit that has arrived without a pull.
-    pub(crate) fn commit(&self, popper: &Popper, offset: i64) -> Result<(), Refusal> {
+    pub(super) fn commit(&self, popper: &Popper, offset: i64) {
         self.change(popper, |locked| {
             locked.member.last_request = Instant::now();
-            if Some(offset) <= locked.member.cursor { locked.acknowledge_below(offset) } else { Ok(()) }
+            if Some(offset) <= locked.member.cursor {
+                locked.acknowledge_below(offset);
+            }
+        });
+    }
+
+    /// Returns the messages whose time is over at `now`.
+    pub(super) fn expire(&self, popper: &Popper, consume_timeout: Duration, now: Instant) -> Usage {
+        self.change(popper, |locked| {
+            let has_passed = |since: Instant, time: Duration| now.saturating_duration_since(since) >= time;
+            if has_passed(locked.member.last_request, MAX_SILENCE) || self.queue.queue.is_deleted() {
+                locked.end(Status::Closed, ReturnCause::Other);
+                return Usage::Abandoned;
+            }
+            if locked.member.old_messages.is_some_and(|(_, since)| has_passed(since, OLD_MESSAGES_TIMEOUT)) {
+                locked.end(Status::MustRestart, ReturnCause::Other);
+            } else if locked.timeout_start(now).is_some_and(|since| has_passed(since, consume_timeout)) {
+                locked.time_out();
+            }
+            match locked.member.restarted_at.take_if(|since| has_passed(*since, RESTART_TIME)) {
+                Some(_) => Usage::AwaitsRebalance,
+                None => Usage::InUse,
+            }
         })
     }
 
-    /// Returns the messages whose time is over at `now`. `consume_timeout` is the group's.
-    pub(crate) fn expire(&self, popper: &Popper, consume_timeout: Duration, now: Instant) -> Usage {
-        self.change(popper, |locked| {
-            let member = &*locked.member;
-            let has_passed = |since: Instant, time: Duration| now.saturating_duration_since(since) >= time;
-            if has_passed(member.last_request, MAX_SILENCE) || self.queue.queue.is_deleted() {
-                locked.end(Status::Closed, None);
-                return Usage::Abandoned;
-            }
-            if member.old_messages.is_some_and(|(_, since)| has_passed(since, OLD_MESSAGES_TIMEOUT)) {
-                locked.end(Status::MustRestart, None);
-            } else if !member.responses.is_empty() && has_passed(member.last_progress, consume_timeout) {
-                let lowest = member.responses.front().and_then(|response| locked.unacked(response).first().copied());
-                locked.end(Status::MustRestart, lowest);
-            }
-            Usage::InUse
-        })
+    /// Returns when the member got the oldest message that it holds.
+    pub(super) fn oldest_delivery(&self) -> Option<Instant> {
+        self.state.lock().held.first().map(|held| held.delivered_at)
     }
 
     /// Returns what the member holds, unless that is nothing.
-    pub(crate) fn holding(&self, popper: &Popper) -> Option<Holding> {
+    pub(super) fn holding(&self, popper: &Popper) -> Option<Holding> {
         self.change(popper, |locked| {
-            let messages = Some(locked.held_messages()).filter(|messages| *messages > 0)?;
+            let messages = Some(locked.member.held.len()).filter(|messages| *messages > 0)?;
             let topic = self.queue.queue.topic().to_owned();
             Some(Holding { topic, messages, stalled_for: locked.member.last_progress.elapsed() })
         })
     }
 
     /// Returns all messages to the group. No later pull gets any.
-    pub(crate) fn close(&self, popper: &Popper) {
-        self.change(popper, |locked| locked.end(Status::Closed, None));
+    pub(super) fn close(&self, popper: &Popper, cause: ReturnCause) {
+        self.change(popper, |locked| locked.end(Status::Closed, cause));
     }
 
     pub(super) fn change<T>(&self, popper: &Popper, change: impl FnOnce(&mut Locked<'_>) -> T) -> T {
-        let mut state = self.queue.lock();
-        change(&mut Locked { popper, queue: &self.queue, state: &mut state, member: &mut self.state.lock() })
+        self.change_in(popper, &mut self.queue.lock(), change)
+    }
+
+    /// As [`MemberQueue::change`], for a caller that has locked the queue.
+    pub(super) fn change_in<T>(
+        &self,
+        popper: &Popper,
+        state: &mut QueueState,
+        change: impl FnOnce(&mut Locked<'_>) -> T,
+    ) -> T {
+        let mut member = self.state.lock();
+        if member.lease.take_if(|lease| state.sharing.under(lease).is_none()).is_some() {
+            // The queue was reset or is no longer shared, so the revival decides about these messages.
+            member.held.clear();
+            let status = if member.status == Status::Closed { Status::Closed } else { Status::MustRestart };
+            member.forget_client(status);
+        }
+        change(&mut Locked { popper, owner: self, state, member: &mut member })
+    }
+}
+
+/// A pull can get messages while its member is being removed, and nothing else would return those.
+impl Drop for MemberQueue {
+    fn drop(&mut self) {
+        let member = self.state.get_mut();
+        if let Some(lease) = member.lease.as_ref().filter(|_| !member.held.is_empty())
+            && let Some(returned) = self.queue.lock().sharing.under(lease)
+        {
+            returned.add(member.held.iter().map(|held| (held.message, held.history)));
+        }
     }
 }
 
 impl MemberState {
-    pub(super) fn add(&mut self, response: Response) {
-        if self.responses.is_empty() {
-            self.last_progress = Instant::now();
+    /// Records the messages of a response.
+    pub(super) fn add(&mut self, messages: impl IntoIterator<Item = HeldMessage>) {
+        if self.held.is_empty() {
+            self.note_progress(Instant::now());
         }
-        self.cursor = Some(response.next);
-        self.responses.push_back(response);
+        let capacity = self.held.capacity();
+        self.held.extend(messages);
+        self.cursor = self.held.last().map(|held| held.next);
+        if self.held.capacity() != capacity {
+            self.memory.resize(FIXED_BYTES + self.held.capacity() * MESSAGE_BYTES);
+        }
     }
-}
 
-/// A pull can get messages while its member is being removed, and nothing else would release those.
-impl Drop for MemberState {
-    fn drop(&mut self) {
-        self.responses.iter().for_each(|response| response.renewal.release(None));
+    /// Whether the client's cache may have messages that the broker does not know. Their offsets may be in use again.
+    pub(super) fn has_old_messages(&self) -> bool {
+        self.old_messages.is_some()
+    }
+
+    /// Whether the member's commit is needed soon. Only a response makes its client send the next pull.
+    pub(super) fn awaits_commit(&self) -> bool {
+        self.held.iter().any(|held| held.is_below_pull() || held.suspect_slot.is_some())
+    }
+
+    /// Notes that a response tells the client to restart the queue.
+    pub(super) fn note_restart(&mut self) {
+        self.status = Status::Active;
+        self.restarted_at = Some(Instant::now());
+    }
+
+    fn note_progress(&mut self, now: Instant) {
+        (self.last_progress, self.overtaken_at) = (now, None);
+    }
+
+    fn forget_client(&mut self, status: Status) {
+        (self.cursor, self.old_messages, self.status) = (None, None, status);
     }
 }
 
 /// A [`MemberQueue`] under both locks.
 pub(super) struct Locked<'a> {
     popper: &'a Popper,
-    queue: &'a GroupQueue,
-    state: &'a mut QueueState,
+    owner: &'a MemberQueue,
+    pub(super) state: &'a mut QueueState,
     pub(super) member: &'a mut MemberState,
 }
 
 impl Locked<'_> {
     /// Applies the offset and the commit of a new pull.
-    pub(super) fn begin_pull(&mut self, offset: i64, commit: Option<i64>) -> Result<(), Refusal> {
+    pub(super) fn begin_pull(&mut self, offset: i64, commit: Option<i64>) {
         let now = Instant::now();
         self.member.pull_number += 1;
-        self.member.last_request = now;
+        (self.member.last_request, self.member.restarted_at) = (now, None);
+        if self.member.status != Status::Active {
+            return;
+        }
         let previous_cursor = self.member.cursor.replace(offset);
         if previous_cursor.is_none() && commit.is_some_and(|commit| commit < offset) {
             self.member.old_messages = Some((offset, now));
         }
         if Some(offset) > previous_cursor || commit > Some(offset) {
-            self.release_from(0, None);
-            return Ok(());
+            return self.return_from(0, ReturnCause::Other);
         }
-        let arrived = self.member.responses.partition_point(|response| response.next <= offset);
-        self.release_from(arrived, None);
-        commit.map_or(Ok(()), |commit| self.acknowledge_below(commit))
+        let arrived = self.member.held.partition_point(|held| held.next <= offset);
+        self.return_from(arrived, ReturnCause::Other);
+        if let Some(commit) = commit {
+            self.acknowledge_below(commit);
+        }
     }
 
-    /// Returns the number of messages that the member holds.
-    pub(super) fn held_messages(&self) -> usize {
-        let batches = self.member.responses.iter().filter_map(|response| self.state.in_flight.get(response.id));
-        batches.map(|batch| batch.unacked.len()).sum()
+    /// Returns how many more messages the member may get.
+    ///
+    /// The messages behind a hanging one stay unacknowledged. If no other member waits for the queue, those that the listener has
+    /// begun do not count. Otherwise the queue would stop, although the member has free threads.
+    pub(super) fn room(&self, limit: usize, has_waiting_members: impl FnOnce() -> bool) -> usize {
+        let held = &self.member.held;
+        if held.len() < limit
+            || self.member.overtaken_at.is_none()
+            || self.member.last_progress.elapsed() < MIN_HANG_TIME
+            || has_waiting_members()
+        {
+            return limit.saturating_sub(held.len());
+        }
+        let newest_acked = self.owner.activity.lock().newest_acked;
+        let begun = held.partition_point(|held| Some(held.delivered_at) < newest_acked);
+        limit.saturating_sub(held.len() - begun).min(MAX_MESSAGES_BEHIND_HANG.saturating_sub(held.len()))
     }
 
     /// Returns all messages, and forgets what the client knows.
-    pub(super) fn end(&mut self, status: Status, timed_out: Option<i64>) {
-        self.release_from(0, timed_out);
-        self.member.cursor = None;
-        self.member.old_messages = None;
-        self.member.status = status;
+    pub(super) fn end(&mut self, status: Status, cause: ReturnCause) {
+        self.return_from(0, cause);
+        self.member.forget_client(status);
     }
 
-    fn acknowledge_below(&mut self, commit: i64) -> Result<(), Refusal> {
-        self.member.old_messages.take_if(|(end, _)| *end <= commit);
-        while let Some(response) = self.member.responses.front().filter(|response| response.id.start < commit) {
-            let unacked = self.unacked(response);
-            let consumed = &unacked[..unacked.partition_point(|offset| *offset < commit)];
-            if unacked.is_empty() {
-                // A reset has removed the batch from the table, so only its checkpoint knows the messages.
-                response.renewal.release(None);
-            } else if !consumed.is_empty() {
-                let handle = Handle {
-                    start: response.id.start,
-                    pop_time: response.id.pop_time.0,
-                    invisible_time: 0,
-                    revive_queue: response.revive_queue,
-                    kind: TopicKind::of(self.queue.queue.topic()),
-                    broker: &self.popper.parts.identity.name,
-                };
-                // A client does not wait for its commits, so their durability does not matter.
-                self.popper.ack_locked(self.queue, self.state, &handle, consumed)?;
-                self.member.last_progress = Instant::now();
-            }
-            if consumed.len() < unacked.len() {
-                break;
-            }
-            self.member.responses.pop_front();
+    /// Returns since when the consume timeout runs. It does not run while the first message may wait behind others that succeed.
+    fn timeout_start(&mut self, now: Instant) -> Option<Instant> {
+        let activity = self.owner.activity.lock();
+        if activity.has_overtaken(self.member.held.first()?.delivered_at) {
+            return Some(*self.member.overtaken_at.get_or_insert(now));
         }
-        Ok(())
+        Some(self.member.last_progress.max(activity.last_ack))
     }
 
-    fn unacked(&self, response: &Response) -> SmallVec<[i64; 32]> {
-        let distances = self.state.in_flight.get(response.id).into_iter().flat_map(|batch| &batch.unacked);
-        distances.map(|distance| response.id.start + i64::from(*distance)).collect()
+    /// Returns all messages. The first one has failed, unless the listener may never have seen it.
+    fn time_out(&mut self) {
+        let was_stuck = std::mem::replace(&mut self.owner.activity.lock().is_stuck, true);
+        let failure = match self.member.overtaken_at {
+            // Any of the messages may block the commit.
+            _ if self.member.held.iter().any(HeldMessage::is_below_pull) => None,
+            Some(_) => Some(Failure::Timeout),
+            None if was_stuck => None,
+            None => Some(Failure::ProbableTimeout),
+        };
+        if let Some((failure, lease)) = failure.zip(self.member.lease.as_ref()) {
+            self.popper.fail(&self.owner.queue, lease, self.member.held.remove(0).message, failure);
+        }
+        self.end(Status::MustRestart, ReturnCause::Other);
     }
 
-    /// Returns the messages of the responses from an index on.
-    fn release_from(&mut self, first: usize, timed_out: Option<i64>) {
-        for response in self.member.responses.drain(first..) {
-            response.renewal.release(timed_out);
+    fn acknowledge_below(&mut self, commit: i64) {
+        self.member.old_messages.take_if(|(end, _)| *end <= commit);
+        let count = self.member.held.partition_point(|held| held.message.offset.max(held.pulled_at) < commit);
+        let Some(newest) = self.member.held[..count].last().map(|held| held.delivered_at) else { return };
+        let messages: SmallVec<[MessageRef; 32]> = self.member.held[..count].iter().map(|held| held.message).collect();
+        self.popper.ack_shared(&self.owner.queue, self.state, &messages);
+        self.member.held.drain(..count);
+        let now = Instant::now();
+        self.member.note_progress(now);
+        self.owner.activity.lock().note_ack(newest, now);
+    }
+
+    /// Returns the messages from an index on.
+    fn return_from(&mut self, first: usize, cause: ReturnCause) {
+        let Some(lease) = self.member.lease.as_ref().filter(|_| first < self.member.held.len()) else { return };
+        let Some(returned) = self.state.sharing.under(lease) else { return };
+        for HeldMessage { message, mut history, .. } in self.member.held.drain(first..) {
+            history.crashes += u32::from(cause == ReturnCause::Crash);
+            if cause == ReturnCause::Crash && self.popper.has_crashed_too_often(&self.owner.queue.group, history) {
+                self.popper.fail(&self.owner.queue, lease, message, Failure::Crashes);
+            } else {
+                returned.add([(message, history)]);
+            }
         }
     }
 }

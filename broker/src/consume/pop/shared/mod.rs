@@ -1,52 +1,62 @@
 //! Serves a pull from a shared queue as a pop of that queue, and a commit as an acknowledgement.
 //!
-//! [`MemberQueue`] decides what the requests of a member prove. Messages that it releases return through the group's
-//! retry topic. This module knows neither connections nor frames; `consume::shared_groups` knows the members.
+//! | | |
+//! | --- | --- |
+//! | `scan`, `audience` | choose the messages of a pull, so that no member's filter skips what another one wants |
+//! | `member`, `member_queue`, `activity` | decide what the requests of a member prove |
+//! | `returned`, `failure` | keep the messages that a member has given up |
+//! | `lease`, `revival` | recover those messages after a restart, and hand them over to ordinary queues |
 //!
-//! A response leaves only when its checkpoint is as durable as a send. So all messages below a member's offset are
-//! acknowledged or in a checkpoint, and that offset may become the group's when the queues are no longer shared.
+//! This module knows neither connections nor frames; `consume::shared_groups` knows the members.
 //!
-//! A client's commit only grows, so a member must never get a message below its offset. If it is ahead of its group, as
-//! after a reset or a power loss, the messages in between go to the retry topic. If they are many, the client starts anew.
+//! A message is in a checkpoint before the group's position passes it, and no member's offset passes the position. So all
+//! messages below a member's offset are acknowledged or in a checkpoint. On a full disk the checkpoints stay in memory, and the
+//! committed offset stays before them.
 
+mod activity;
+mod audience;
+pub(super) mod failure;
 pub(super) mod lease;
+mod member;
 mod member_queue;
+pub(super) mod returned;
+pub(super) mod revival;
+mod scan;
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use config::BrokerConfig;
-use parking_lot::Mutex;
 use remoting::ResponseCode;
 use remoting::attributes::max_in_flight;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use store::clock::now_millis;
 use store::{Queue, RecordSlice};
 
-pub(crate) use self::member_queue::Holding;
-pub(super) use self::member_queue::Response;
-use self::member_queue::{MemberQueue, Status, Usage};
+pub(crate) use self::audience::{Audience, GroupTopic};
+pub(crate) use self::member::{MemberQueues, Rebalance};
+pub(crate) use self::member_queue::{Holding, ReturnCause};
+use self::member_queue::{MemberQueue, Status};
+use self::returned::MessageRef;
+pub(crate) use self::revival::SharingEnd;
+use super::clock::Timestamp;
 use super::long_poll::{Completion, Responder};
-use super::record::CheckPoint;
+use super::record::{Ack, CheckPoint};
 use super::request::Fetch;
-use super::{GroupQueue, InitialPosition, Popped, Popper, Subscription, not_master};
+use super::{GroupQueue, InitialPosition, Popped, Popper, QueueState, Subscription, not_master};
 use crate::access::authorization::Principal;
-use crate::access::filter::Filter;
 use crate::base::message::refusal::Refusal;
 use crate::metadata::tables::topics::Topic;
 use crate::produce::send::Durable;
 
-/// At most so many messages go to the retry topic because a member is ahead of its group.
-const MAX_SKIPPED_MESSAGES: i64 = 256;
-/// A member at its limit pulls again after a share of the time since its last progress, within these bounds.
-const MIN_LIMIT_WAIT: Duration = Duration::from_millis(10);
-const MAX_LIMIT_WAIT: Duration = Duration::from_secs(1);
-const LIMIT_WAIT_DIVISOR: u32 = 4;
-
-/// The shared queues of one member, by the address of their [`GroupQueue`].
-#[derive(Default)]
-pub(crate) struct MemberQueues(Mutex<HashMap<usize, Arc<MemberQueue>>>);
+/// A member whose commit is needed pulls again after a share of the time since its last progress, within these bounds.
+const MIN_COMMIT_WAIT: Duration = Duration::from_millis(10);
+const MAX_COMMIT_WAIT: Duration = Duration::from_secs(1);
+const COMMIT_WAIT_DIVISOR: u32 = 4;
+/// A pull with a shorter timeout does not wait at all.
+const MIN_LONG_POLL: Duration = Duration::from_millis(100);
+/// All members of a group have reconnected within this time after a restart or a failover. Clients refresh routes every 30 s.
+pub(crate) const RECONNECT_TIME: Duration = Duration::from_secs(35);
 
 /// A pull that has passed the checks of ordinary pulls.
 pub(crate) struct SharedPull<'a> {
@@ -56,8 +66,9 @@ pub(crate) struct SharedPull<'a> {
     pub(crate) offset: i64,
     pub(crate) commit: Option<i64>,
     pub(crate) max_messages: usize,
-    pub(crate) filter: &'a Filter,
     pub(crate) timeout: Duration,
+    /// Where the group starts if it has no position in the queue.
+    pub(crate) start: i64,
 }
 
 /// How a shared pull ends.
@@ -67,7 +78,7 @@ pub(crate) enum Pulled {
         next: i64,
         /// Reading the records may block.
         is_cold: bool,
-        /// The response must wait for this.
+        /// The response should wait for this.
         durable: Option<Durable>,
     },
     Nothing,
@@ -85,42 +96,72 @@ pub(crate) enum Pulled {
 /// Takes the result of a waiting pull to its client.
 pub(crate) trait PullResponder: Send + 'static {
     fn is_open(&self) -> bool;
-    /// Whether the member has changed its subscription since the request.
+    /// Whether any member has changed its subscription since the request.
     fn has_new_filter(&self) -> bool;
     /// It is called on any thread, and must not block.
     fn respond(self, pulled: Pulled);
 }
 
 /// The claim of one pull to the next messages of its queue.
-#[derive(Clone)]
 pub(super) struct Claim {
     member: Arc<MemberQueue>,
     pull_number: u64,
-    /// The client's commit would cover lower offsets before it has consumed them.
-    min_offset: i64,
+    /// The highest offset that the client has reached.
+    offset: i64,
+    start: i64,
+    audience: Audience,
+    /// Whether members from before a restart or a failover may still be missing from the audience.
+    may_lack_members: bool,
 }
 
 impl Claim {
-    /// Whether the pull may get messages from this offset on. The caller holds the lock of the queue.
-    pub(super) fn accepts(&self, start: i64) -> bool {
-        let member = self.member.state.lock();
-        member.pull_number == self.pull_number && member.status == Status::Active && start >= self.min_offset
-    }
-
-    /// Returns where a group without a position starts, which is where its first pull does.
+    /// Returns where a group without a position starts.
     pub(super) fn start_in(&self, queue: &Queue) -> i64 {
-        self.min_offset.min(queue.max_offset()).max(queue.min_offset())
+        self.start.min(queue.max_offset()).max(queue.min_offset())
     }
 
-    /// Records the messages that the pull has got. The caller still holds the lock of the queue.
-    pub(super) fn add(&self, response: Response) {
-        self.member.state.lock().add(response);
+    /// Returns a number that two claims share if they choose the same returned messages.
+    fn version(&self) -> u64 {
+        self.audience.version ^ u64::from(self.may_lack_members)
     }
+
+    /// Returns the offset of the client's next pull after a response with this last message.
+    fn next_offset(&self, last_message: Option<i64>) -> i64 {
+        last_message.map_or(self.offset, |last| last.max(self.offset)) + 1
+    }
+
+    fn result(&self, popper: &Popper, completion: Completion) -> Pulled {
+        match completion {
+            Completion::Popped(Popped { mut batches, is_cold, durable, .. }) => match batches.pop() {
+                Some(batch) => {
+                    let next = self.next_offset(batch.messages.last().map(|(offset, _)| *offset));
+                    let records = batch.messages.into_iter().map(|(_, record)| record).collect();
+                    Pulled::Messages { records, next, is_cold, durable }
+                }
+                None => restart_if_due(popper, &self.member).unwrap_or(Pulled::Nothing),
+            },
+            Completion::Full(_) => Pulled::Rejected(Refusal::new(
+                ResponseCode::SYSTEM_BUSY,
+                "too many pulls of shared queues wait (popPollingSize, maxPopPollingSize)",
+            )),
+            Completion::Rejected(refusal) => Pulled::Rejected(refusal),
+        }
+    }
+}
+
+/// Returns the response that makes a client restart its queue, if it has to.
+fn restart_if_due(popper: &Popper, member: &MemberQueue) -> Option<Pulled> {
+    let mut state = member.state.lock();
+    (state.status == Status::MustRestart).then(|| {
+        state.note_restart();
+        let GroupQueue { group, queue, .. } = &*member.queue;
+        Pulled::Restart { position: popper.next_offset(group, queue).min(queue.max_offset()) }
+    })
 }
 
 struct WaitingPull<R> {
     responder: R,
-    claim: Claim,
+    claim: Arc<Claim>,
 }
 
 impl<R: PullResponder> Responder for WaitingPull<R> {
@@ -133,85 +174,18 @@ impl<R: PullResponder> Responder for WaitingPull<R> {
         self.responder.has_new_filter()
     }
 
-    fn respond(self: Box<Self>, _: &Popper, _: &Fetch, completion: Completion) {
+    fn respond(self: Box<Self>, popper: &Popper, _: &Fetch, completion: Completion) {
         if self.is_open() {
-            self.responder.respond(completion.into());
+            self.responder.respond(self.claim.result(popper, completion));
         }
     }
 }
 
-impl From<Completion> for Pulled {
-    fn from(completion: Completion) -> Pulled {
-        match completion {
-            Completion::Popped(Popped { mut batches, is_cold, durable, .. }) => match batches.pop() {
-                Some(batch) => {
-                    let next = batch.messages.last().map_or(batch.start, |(offset, _)| offset + 1);
-                    let records = batch.messages.into_iter().map(|(_, record)| record).collect();
-                    Pulled::Messages { records, next, is_cold, durable }
-                }
-                None => Pulled::Nothing,
-            },
-            Completion::Full(_) => Pulled::Rejected(Refusal::new(
-                ResponseCode::SYSTEM_BUSY,
-                "too many pulls of shared queues wait (popPollingSize, maxPopPollingSize)",
-            )),
-            Completion::Rejected(refusal) => Pulled::Rejected(refusal),
-        }
-    }
-}
-
-impl MemberQueues {
-    /// Applies a commit. It has no effect on a queue that the member has not pulled.
-    pub(crate) fn commit(
-        &self,
-        popper: &Popper,
-        group: &str,
-        topic: &str,
-        id: i32,
-        offset: i64,
-    ) -> Result<(), Refusal> {
-        let queue = popper.topics.find_queue(topic, group, id);
-        let member = queue.and_then(|(_, queue)| self.0.lock().get(&key(&queue)).cloned());
-        match member {
-            _ if !popper.is_master() => Err(not_master()),
-            Some(member) => member.commit(popper, offset),
-            None => Ok(()),
-        }
-    }
-
-    /// Returns the messages whose time is over at `now`, and forgets the queues that the member has abandoned.
-    pub(crate) fn expire(&self, popper: &Popper, consume_timeout: Duration, now: Instant) {
-        let all = Vec::from_iter(self.0.lock().values().cloned());
-        for member in all.iter().filter(|member| member.expire(popper, consume_timeout, now) == Usage::Abandoned) {
-            self.0.lock().remove(&key(&member.queue));
-        }
-    }
-
-    /// Returns what the member holds of each queue.
-    pub(crate) fn holdings(&self, popper: &Popper) -> Vec<Holding> {
-        let all = Vec::from_iter(self.0.lock().values().cloned());
-        all.iter().filter_map(|member| member.holding(popper)).collect()
-    }
-
-    /// Returns all messages of the member to its group.
-    pub(crate) fn close(&self, popper: &Popper) {
-        let all = std::mem::take(&mut *self.0.lock());
-        all.values().for_each(|member| member.close(popper));
-    }
-
-    fn find_or_create(&self, queue: Arc<GroupQueue>) -> Result<Arc<MemberQueue>, Refusal> {
-        let mut all = self.0.lock();
-        if let Some(known) = all.get(&key(&queue)) {
-            return Ok(known.clone());
-        }
-        let created = Arc::new(MemberQueue::new(queue)?);
-        all.insert(key(&created.queue), created.clone());
-        Ok(created)
-    }
-}
-
-fn key(queue: &Arc<GroupQueue>) -> usize {
-    Arc::as_ptr(queue) as usize
+/// A pull that may read its queue.
+struct Admitted {
+    fetch: Fetch,
+    claim: Arc<Claim>,
+    timeout: Duration,
 }
 
 impl Popper {
@@ -222,17 +196,18 @@ impl Popper {
         config: &BrokerConfig,
         queues: &MemberQueues,
         pull: &SharedPull<'_>,
+        audience: Audience,
         suspend: impl FnOnce() -> Result<(R, Principal), Refusal>,
     ) -> Option<Pulled> {
-        let (fetch, claim) = match self.begin_shared_pull(config, queues, pull) {
-            Ok(begun) => begun,
+        let Admitted { fetch, claim, timeout } = match self.admit_shared_pull(queues, pull, audience) {
+            Ok(admitted) => admitted,
             Err(pulled) => return Some(pulled),
         };
-        let (_, completion) = self.start(config, fetch, pull.timeout, || {
+        let (_, completion) = self.start(config, fetch, timeout, || {
             let (responder, principal) = suspend()?;
-            Ok((Box::new(WaitingPull { responder, claim }), principal))
+            Ok((Box::new(WaitingPull { responder, claim: claim.clone() }), principal))
         })?;
-        Some(completion.into())
+        Some(claim.result(self, completion))
     }
 
     /// Whether messages can return to their group, which needs `timerWheelEnable=true`.
@@ -240,9 +215,9 @@ impl Popper {
         self.parts.store_config.load().timer_wheel_enable
     }
 
-    /// Returns how long members of a group may still reconnect with messages whose checkpoints the log has lost.
-    pub(crate) fn shared_recovery_time(&self, group: &str) -> Option<Duration> {
-        self.parts.offsets.longest_shared_recovery_time(group)
+    /// Returns how long ago this broker started, or became the master. It is zero after a step back of the clock.
+    pub(crate) fn serving_time(&self) -> Duration {
+        Duration::from_millis(u64::try_from(now_millis() - self.owners.serving_since().0).unwrap_or(0))
     }
 
     /// Returns the offset that a member starts at, which is not above any message in flight. The first pull then releases
@@ -253,49 +228,60 @@ impl Popper {
     }
 
     /// Applies the pull's offset and commit. The error is the result of a pull that reads no messages.
-    fn begin_shared_pull(
+    fn admit_shared_pull(
         &self,
-        config: &BrokerConfig,
         queues: &MemberQueues,
         pull: &SharedPull<'_>,
-    ) -> Result<(Fetch, Claim), Pulled> {
+        audience: Audience,
+    ) -> Result<Admitted, Pulled> {
         let (subscription, member) = self.open_shared_queue(queues, pull).map_err(Pulled::Rejected)?;
-        let min_offset = pull.offset.max(pull.commit.unwrap_or(0));
-        if min_offset > member.queue.queue.max_offset() {
+        let (topic, group) = (pull.topic.topic_name.as_str(), pull.group.name());
+        let offset = pull.offset.max(pull.commit.unwrap_or(0));
+        if offset > member.queue.queue.max_offset() {
             // The offset may be that of acknowledged messages that are not in their queue yet.
             self.parts.store.catch_up();
         }
-        let position = || self.next_offset(pull.group.name(), &member.queue.queue);
-        let has_position =
-            self.parts.offsets.position(pull.group.name(), &pull.topic.topic_name, pull.queue_id).is_some();
-        let is_far_ahead = min_offset > member.queue.queue.max_offset()
-            || has_position && min_offset > position() + MAX_SKIPPED_MESSAGES;
-        let (pull_number, room) = member.change(self, |locked| {
-            let status = locked.member.status;
-            locked.begin_pull(pull.offset, pull.commit).map_err(Pulled::Rejected)?;
-            if status == Status::Closed {
-                return Err(Pulled::Nothing);
-            }
-            if status == Status::MustRestart || is_far_ahead {
-                locked.end(Status::Active, None);
-                return Err(Pulled::Restart { position: position().min(member.queue.queue.max_offset()) });
-            }
-            let wait = locked.member.last_progress.elapsed() / LIMIT_WAIT_DIVISOR;
-            match max_in_flight(pull.group).saturating_sub(locked.held_messages()) {
-                0 => Err(Pulled::AtLimit { wait: wait.clamp(MIN_LIMIT_WAIT, MAX_LIMIT_WAIT) }),
-                room => Ok((locked.member.pull_number, room)),
+        let admitted = member.change(self, |locked| {
+            locked.begin_pull(pull.offset, pull.commit);
+            let returned = self.begin_sharing(group, locked.state).filter(|_| locked.member.status == Status::Active);
+            let Some(lease) = returned.map(|returned| returned.lease.clone()) else { return Ok(None) };
+            locked.member.lease.get_or_insert_with(|| lease.clone());
+            let wait =
+                (locked.member.last_progress.elapsed() / COMMIT_WAIT_DIVISOR).clamp(MIN_COMMIT_WAIT, MAX_COMMIT_WAIT);
+            let timeout =
+                if locked.member.awaits_commit() { pull.timeout.min(wait.max(MIN_LONG_POLL)) } else { pull.timeout };
+            match locked.room(max_in_flight(pull.group), || subscription.waiting_for(pull.queue_id) > 0) {
+                0 => Err(Pulled::AtLimit { wait }),
+                room => Ok(Some((lease, locked.member.pull_number, room, timeout))),
             }
         })?;
-        if has_position && position() < min_offset {
-            self.skip_to(config, &subscription, &member.queue, pull, min_offset).map_err(Pulled::Rejected)?;
-        }
-        let claim = Claim { member, pull_number, min_offset };
-        let fetch = Fetch {
-            rate_limiter: self.rate_limiters.of(pull.group),
-            claim: Some(Box::new(claim.clone())),
-            ..self.shared_fetch(subscription, pull, room.min(pull.max_messages.max(1)))
+        let Some((lease, pull_number, room, timeout)) = admitted else {
+            return Err(restart_if_due(self, &member).unwrap_or(Pulled::Nothing));
         };
-        Ok((fetch, claim))
+        let may_lack_members = self.may_lack_members(group, topic);
+        let claim = Arc::new(Claim { member, pull_number, offset, start: pull.start, audience, may_lack_members });
+        let fetch = Fetch {
+            subscription,
+            queue_id: pull.queue_id,
+            max_messages: room.min(pull.max_messages.max(1)).min(CheckPoint::MOST),
+            invisible_time: lease.invisible_time,
+            initial_position: InitialPosition::Earliest,
+            filter: claim.audience.union(),
+            expression: None,
+            attempt_id: None,
+            renewal: Some(lease),
+            rate_limiter: self.rate_limiters.of(pull.group),
+            claim: Some(claim.clone()),
+        };
+        Ok(Admitted { fetch, claim, timeout })
+    }
+
+    /// Whether the group has consumed the topic before this broker began to serve, and its members may still be reconnecting.
+    pub(crate) fn may_lack_members(&self, group: &str, topic: &str) -> bool {
+        let (serving_since, now) = (self.owners.serving_since(), Timestamp::now());
+        let joined = || self.parts.offsets.positions(group, topic)?.joined();
+        (serving_since..serving_since + RECONNECT_TIME).contains(&now)
+            && joined().is_some_and(|joined| joined.time.is_none_or(|time| time < serving_since.0))
     }
 
     fn open_shared_queue(
@@ -316,41 +302,26 @@ impl Popper {
         Ok((subscription, member))
     }
 
-    fn shared_fetch(&self, subscription: Arc<Subscription>, pull: &SharedPull<'_>, room: usize) -> Fetch {
-        let renewal = self.owners.grant_lease(pull.group.name());
-        Fetch {
-            subscription,
-            queue_id: pull.queue_id,
-            max_messages: room.min(CheckPoint::MOST),
-            invisible_time: renewal.invisible_time,
-            initial_position: InitialPosition::Earliest,
-            filter: pull.filter.clone(),
-            expression: None,
-            attempt_id: None,
-            renewal: Some(renewal),
-            rate_limiter: None,
-            claim: None,
+    /// Removes messages from their checkpoints. A client does not wait for its commits, so their durability does not matter.
+    /// If the commit log rejects one, as on a full disk, its messages are delivered again after a restart.
+    fn ack_shared(&self, queue: &GroupQueue, state: &mut QueueState, messages: &[MessageRef]) {
+        for batch in messages.chunk_by(|first, second| first.checkpoint == second.checkpoint) {
+            let MessageRef { checkpoint, revive_queue, .. } = batch[0];
+            let ack = Ack {
+                offset: -1,
+                offsets: Some(batch.iter().map(|message| message.offset).collect()),
+                broker: Some(self.parts.identity.name.as_str().into()),
+                group: queue.group.as_ref().into(),
+                pop_time: checkpoint.pop_time.0,
+                queue_id: queue.queue.id(),
+                start: checkpoint.start,
+                topic: queue.queue.topic().into(),
+            };
+            if state.in_flight.get(checkpoint).is_none_or(|batch| batch.buffered.is_none()) {
+                _ = self.log.put_shared_ack(revive_queue, &ack);
+            }
+            state.in_flight.ack(checkpoint, ack.offsets());
+            self.parts.offsets.mark_changed();
         }
-    }
-
-    /// Moves the group's position up to an offset, and sends the messages before it to the retry topic.
-    #[cold]
-    fn skip_to(
-        &self,
-        config: &BrokerConfig,
-        subscription: &Arc<Subscription>,
-        queue: &GroupQueue,
-        pull: &SharedPull<'_>,
-        end: i64,
-    ) -> Result<(), Refusal> {
-        let position = || self.next_offset(&queue.group, &queue.queue);
-        let mut previous = None;
-        // Another pull may be reading the queue. This one then gets no messages, and its client repeats it.
-        while position() < end && previous.replace(position()) != Some(position()) {
-            let fetch = self.shared_fetch(subscription.clone(), pull, usize::try_from(end - position()).unwrap_or(0));
-            fetch.renewal.iter().for_each(|renewal| renewal.release(None));
-            self.fetch(config, &fetch, None)?;
-        }
-        Ok(())
     }
 }

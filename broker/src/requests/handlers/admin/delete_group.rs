@@ -8,10 +8,13 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 use serde::Deserialize;
 
 use crate::base::limits::decode_body;
+use crate::consume::pop::shared::SharingEnd;
+use crate::consume::shared_groups::SharedGroups;
 use crate::requests::handlers::access::{Access, Action, Names, Unreadable};
 use crate::requests::handlers::answers::bad_body;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 use crate::roles::deletion::Deleter;
+use crate::wiring::parts::Parts;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::DELETE_SUBSCRIPTIONGROUP,
@@ -19,7 +22,7 @@ pub(super) const ROUTE: Route = Route {
     replica: OnReplica::Forward,
     commit: Commit::Wait,
     access: &[Access::Group(Names::Field("groupName"), &[Action::Delete])],
-    create: |parts| Arc::new(DeleteGroup { deleter: parts.deleter() }),
+    create: |parts| Arc::new(DeleteGroup::new(parts)),
 };
 
 pub(super) const LIST: Route = Route {
@@ -28,7 +31,7 @@ pub(super) const LIST: Route = Route {
     replica: OnReplica::Forward,
     commit: Commit::Wait,
     access: &[Access::Group(Names::Read(groups), &[Action::Delete])],
-    create: |parts| Arc::new(DeleteGroupList(DeleteGroup { deleter: parts.deleter() })),
+    create: |parts| Arc::new(DeleteGroupList(DeleteGroup::new(parts))),
 };
 
 /// The body of the list form.
@@ -46,6 +49,7 @@ fn groups(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
 /// Deletes a group, and its offsets and retries when asked to. One that does not exist is a success, as in Java.
 struct DeleteGroup {
     deleter: Deleter,
+    shared_groups: Arc<SharedGroups>,
 }
 
 /// Deletes several groups, up to the first failure.
@@ -78,13 +82,27 @@ impl Handler for DeleteGroupList {
 }
 
 impl DeleteGroup {
+    fn new(parts: &Parts) -> DeleteGroup {
+        DeleteGroup { deleter: parts.deleter(), shared_groups: parts.shared_groups().clone() }
+    }
+
     fn delete(&self, cx: &Cx<'_>, list: &GroupList) -> Reply {
         for group in &list.group_name_list {
             tracing::info!(group, peer = %cx.conn().client(), "an administrator deletes a consumer group");
+            let was_shared = self.shared_groups.is_shared(group);
+            if was_shared {
+                self.shared_groups.prepare_end_of_sharing(group);
+            }
+            if was_shared && list.clean_offset {
+                self.shared_groups.remember_offsets(group);
+            }
             let deleted = match list.clean_offset {
                 true => self.deleter.delete_group(group),
                 false => self.deleter.delete_group_settings(group),
             };
+            if was_shared && !self.shared_groups.is_shared(group) {
+                self.shared_groups.end_sharing(group, SharingEnd::GroupDeleted);
+            }
             if let Err(error) = deleted {
                 return Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string());
             }

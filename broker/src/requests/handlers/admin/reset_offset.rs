@@ -26,6 +26,7 @@ use crate::base::identity::Identity;
 use crate::base::message::refusal::Refusal;
 use crate::consume::lite::{LiteTopics, bound_topic};
 use crate::consume::pop::Popper;
+use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::topics::{Topic, TopicTable};
@@ -50,6 +51,7 @@ pub(super) const ROUTE: Route = Route {
             groups: parts.groups.clone(),
             offsets: parts.offsets.clone(),
             popper: parts.popper.clone(),
+            shared_groups: parts.shared_groups().clone(),
             lite: parts.lite().clone(),
             consumers: parts.clients.consumers.clone(),
             store: parts.store.clone(),
@@ -65,6 +67,7 @@ struct ResetOffset {
     groups: Arc<Groups>,
     offsets: Arc<Offsets>,
     popper: Arc<Popper>,
+    shared_groups: Arc<SharedGroups>,
     lite: Arc<LiteTopics>,
     consumers: Arc<Consumers>,
     store: Arc<Store>,
@@ -139,6 +142,7 @@ impl ResetOffset {
         let mut groups =
             if is_broadcast(&group_settings) { self.consumers.consuming_groups(group) } else { BTreeSet::new() };
         groups.insert(group.to_owned());
+        self.shared_groups.note_reset(group);
         let saved =
             groups.iter().map(|group| self.popper.reset_offsets(group, topic, &moved)).fold(Ok(()), Result::and);
         self.lite.offset_reset(group, topic);

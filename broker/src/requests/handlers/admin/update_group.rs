@@ -10,6 +10,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::base::names;
+use crate::consume::pop::shared::SharingEnd;
 use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::queue_limit;
@@ -95,21 +96,26 @@ fn set(groups: &Groups, shared_groups: &SharedGroups, requested: Vec<Subscriptio
         let mode = group.attributes.iter().flatten().find(|(key, _)| key.get(1..) == Some(CONSUME_MODE));
         let Some((key, value)) = mode else { continue };
         if key.starts_with('+') && value == SHARED {
-            if !shared_groups.popper.can_redeliver() {
-                let remark = format!("{CONSUME_MODE}={SHARED} needs timerWheelEnable=true on this broker");
-                return Reply::error(ResponseCode::INVALID_PARAMETER, remark);
+            if let Err(refusal) = shared_groups.check_start_of_sharing(group.name()) {
+                return refusal.into();
             }
-        } else if is_shared(group.name())
-            && let Err(refusal) = shared_groups.check_end_of_sharing(group.name())
-        {
-            return refusal.into();
+        } else if is_shared(group.name()) {
+            if let Err(refusal) = shared_groups.check_end_of_sharing(group.name()) {
+                return refusal.into();
+            }
+            shared_groups.prepare_end_of_sharing(group.name());
         }
     }
     let before: Vec<_> = requested.iter().map(|group| (group.name().to_owned(), is_shared(group.name()))).collect();
     match groups.update(requested) {
         Ok(()) => {
-            let changed = before.iter().filter(|(name, was_shared)| is_shared(name) != *was_shared);
-            changed.for_each(|(name, _)| shared_groups.mode_changed(name));
+            for (name, was_shared) in &before {
+                match (*was_shared, is_shared(name)) {
+                    (false, true) => shared_groups.begin_sharing(name),
+                    (true, false) => shared_groups.end_sharing(name, SharingEnd::AttributeRemoved),
+                    _ => {}
+                }
+            }
             Reply::ok()
         }
         // Java answers with an exception here, unlike for topics.

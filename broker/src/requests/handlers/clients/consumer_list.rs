@@ -37,7 +37,7 @@ struct ListConsumers {
 
 impl ListConsumers {
     fn list(&self, group: &str, conn: &ConnHandle, service: &Service) -> Reply {
-        let own_id = matches!(service, Service::Shared(_)).then(|| self.consumers.client_id_on(group, conn)).flatten();
+        let own_id = self.shared_groups.sole_id(group, conn, service);
         match own_id.map(|id| vec![id.to_string()]).or_else(|| self.consumers.rebalancing_ids(group)) {
             Some(consumer_id_list) => json(&ConsumerList { consumer_id_list }),
             None => Reply::error(ResponseCode::SYSTEM_ERROR, format!("no consumer for this group, {group}")),
@@ -58,7 +58,7 @@ impl Handler for ListConsumers {
         let conn = cx.conn().clone();
         Outcome::Later(Box::pin(async move {
             // The true list is safe for every client.
-            let service = handler.shared_groups.identify(&group, &conn, language).await.unwrap_or(Service::Ordinary);
+            let service = handler.shared_groups.identify(&group, &conn, language).await.unwrap_or(Service::Unverified);
             handler.list(&group, &conn, &service)
         }))
     }

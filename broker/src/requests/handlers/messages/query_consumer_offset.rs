@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use remoting::header::{self, Empty};
-use remoting::server::{ConnHandle, Cx, Handler, Lane, Outcome};
+use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::access::clients::{ClientThreading, Consumers};
@@ -62,13 +62,13 @@ fn response(start: Start) -> Reply {
 
 impl QueryConsumerOffset {
     /// Request 307 can block a client that has chosen a start itself. So the broker chooses for it, or else notes the time.
-    fn respond(&self, query: &StartQuery, mut start: Start, conn: &ConnHandle, threading: ClientThreading) -> Reply {
+    fn respond(&self, query: &StartQuery, mut start: Start, threading: ClientThreading) -> Reply {
         if start == Start::ClientChooses && threading == ClientThreading::CallbackThread {
             if self.shared_groups.asks_members(query.group()) {
                 start = self.starts.predict_choice(query);
             }
             if start == Start::ClientChooses {
-                self.consumers.note_chosen_start(query.group(), conn);
+                self.consumers.note_chosen_start(query.group());
             }
         }
         response(start)
@@ -94,7 +94,7 @@ impl Handler for QueryConsumerOffset {
                 _ if popper.is_master() => offset = popper.shared_start(group, &request.topic, queue_id, offset),
                 // Only the master knows what the member holds. The client repeats its query at its next rebalance.
                 Some(Service::Shared(_)) => return not_master().into(),
-                None => {}
+                Some(Service::Unverified) | None => {}
             }
             return cx.write(ResponseCode::SUCCESS, None, &header::QueryConsumerOffsetResponse { offset }, &[]);
         }
@@ -112,12 +112,12 @@ impl Handler for QueryConsumerOffset {
         let threading = ClientThreading::of(cx.request());
         let query = StartQuery::new(request.consumer_group.into_owned(), topic, queue_id, requested);
         if let Ok(Some(start)) = self.starts.find_locally(&query) {
-            return self.respond(&query, start, cx.conn(), threading).into();
+            return self.respond(&query, start, threading).into();
         }
-        let (handler, conn) = (self.clone(), cx.conn().clone());
+        let handler = self.clone();
         Outcome::Later(Box::pin(async move {
             let start = handler.starts.find(&query).await;
-            start.map_or_else(Reply::from, |start| handler.respond(&query, start, &conn, threading))
+            start.map_or_else(Reply::from, |start| handler.respond(&query, start, threading))
         }))
     }
 }

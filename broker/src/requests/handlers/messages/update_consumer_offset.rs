@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use remoting::header::Empty;
-use remoting::server::{Cx, Handler, Lane, Outcome};
+use remoting::server::{ConnHandle, Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 use store::Store;
 use store::lmq::is_lmq;
@@ -14,7 +14,7 @@ use crate::access::users::Users;
 use crate::base::message::refusal::Refusal;
 use crate::base::names;
 use crate::cluster::static_topics::{Commit, LogicalOffsets};
-use crate::consume::shared_groups::{Service, SharedGroups};
+use crate::consume::shared_groups::{ConsumedQueue, Service, SharedGroups};
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::topics::TopicTable;
@@ -131,11 +131,16 @@ impl Handler for UpdateConsumerOffset {
             return Outcome::Later(Box::pin(async move {
                 let service = shared_groups.identify(&group, &conn, language).await;
                 let commit = OffsetCommit { group: &group, topic: &topic, queue_id, offset };
-                let applied = service.and_then(|service| commit.apply(&service, &offsets, &shared_groups));
+                let applied = service.and_then(|service| commit.apply(&service, &conn, &offsets, &shared_groups));
                 applied.map_or_else(Reply::from, |_| Reply::ok())
             }));
         };
-        match (OffsetCommit { group, topic, queue_id, offset }).apply(&service, &self.offsets, &self.shared_groups) {
+        match (OffsetCommit { group, topic, queue_id, offset }).apply(
+            &service,
+            cx.conn(),
+            &self.offsets,
+            &self.shared_groups,
+        ) {
             Ok(Applied::Yes) => {
                 self.create_retry_topic(cx, group, topic);
                 cx.write(ResponseCode::SUCCESS, None, &Empty, &[])
@@ -164,12 +169,21 @@ enum Applied {
 
 impl OffsetCommit<'_> {
     /// The commit of a sharing member acknowledges its own messages, and never sets the group's offset.
-    fn apply(&self, service: &Service, offsets: &Offsets, shared_groups: &SharedGroups) -> Result<Applied, Refusal> {
+    fn apply(
+        &self,
+        service: &Service,
+        conn: &ConnHandle,
+        offsets: &Offsets,
+        shared_groups: &SharedGroups,
+    ) -> Result<Applied, Refusal> {
         let OffsetCommit { group, topic, queue_id, offset } = *self;
+        let queue = ConsumedQueue { group, topic, queue_id };
         match service {
-            Service::Shared(member) => member.queues.commit(&shared_groups.popper, group, topic, queue_id, offset)?,
-            Service::Ordinary if offsets.is_commit_stale(group, topic, queue_id, offset) => return Ok(Applied::Stale),
-            Service::Ordinary => {
+            Service::Shared(member) => shared_groups.commit(member, queue, offset)?,
+            _ if offsets.is_commit_stale(group, topic, queue_id, offset) => return Ok(Applied::Stale),
+            Service::Unverified if !shared_groups.may_commit_unverified(queue, offset) => {}
+            Service::Ordinary if shared_groups.former_members.is_commit_stale(conn, queue, offset) => {}
+            Service::Ordinary | Service::Unverified => {
                 let committed = offsets.try_commit(group, topic, queue_id, offset);
                 committed.map_err(|exceeded| Refusal::new(ResponseCode::SYSTEM_ERROR, exceeded.to_string()))?;
             }

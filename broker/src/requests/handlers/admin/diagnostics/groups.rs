@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use config::{BrokerConfig, Live};
-use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_RATE, is_broadcast};
+use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_MODE, CONSUME_RATE, is_broadcast};
 use remoting::body::diagnostics::{Block, GroupReport, MemberReport, SubscriptionSummary, Throttle};
 use remoting::body::heartbeat::MessageModel;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
@@ -34,7 +34,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_THROTTLE_AGE_MS: u64 = 15_000;
 /// A member commits every five seconds, so a shorter time without progress says nothing.
 const MIN_REPORTED_STALL: Duration = Duration::from_secs(6);
-const MAX_REPORTED_STALLS: usize = 64;
+const MAX_REPORTED_MEMBERS: usize = 64;
 
 pub(super) struct GroupReports {
     config: Arc<Live<BrokerConfig>>,
@@ -147,6 +147,7 @@ impl GroupReports {
         ];
         let throttle = |key: &str| Throttle { key: key.to_owned(), receives: true, ..Throttle::default() };
         let own_limits = own_limits.into_iter().flatten().map(throttle).chain(self.stalled_members(name));
+        let own_limits = own_limits.chain(self.ordinary_members(name));
         GroupReport {
             broadcasting: broadcasting || has_member_groups,
             dead_letters: dead_letters.iter().map(|topic| topic.messages).sum(),
@@ -164,7 +165,7 @@ impl GroupReports {
         let mut stalled = self.shared_groups.holdings(group);
         stalled.retain(|(_, holding)| holding.stalled_for >= MIN_REPORTED_STALL);
         stalled.sort_by_key(|(_, holding)| Reverse(holding.stalled_for));
-        stalled.into_iter().take(MAX_REPORTED_STALLS).map(|(address, holding)| Throttle {
+        stalled.into_iter().take(MAX_REPORTED_MEMBERS).map(|(address, holding)| Throttle {
             address: Some(address.to_string()),
             age: u64::try_from(holding.stalled_for.as_millis()).unwrap_or(u64::MAX),
             count: holding.messages as u64,
@@ -172,6 +173,16 @@ impl GroupReports {
             receives: true,
             topic: Some(holding.topic),
             user: None,
+        })
+    }
+
+    /// Reports each member that gets ordinary queues although its group shares them.
+    fn ordinary_members(&self, group: &str) -> impl Iterator<Item = Throttle> {
+        self.shared_groups.ordinary_members(group).into_iter().take(MAX_REPORTED_MEMBERS).map(|address| Throttle {
+            address: Some(address.to_string()),
+            key: CONSUME_MODE.to_owned(),
+            receives: true,
+            ..Throttle::default()
         })
     }
 

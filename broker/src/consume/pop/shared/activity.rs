@@ -1,0 +1,84 @@
+//! What the acknowledgements of a member prove about its listener, across all its queues.
+//!
+//! A client runs its messages in the order of their arrival. So when it acknowledges one, it has begun all that it got
+//! earlier. A message that is not *overtaken* in this way may still be waiting for a thread.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// A client may handle responses in another order if they are closer together than this.
+const REORDERING_MARGIN: Duration = Duration::from_secs(1);
+/// A new member gets its first suspect after a random share of this time. Otherwise the suspects of two brokers would always
+/// arrive together, and each crash would count against both.
+const MAX_SUSPECT_DELAY: Duration = Duration::from_secs(2);
+/// A suspect that has not killed its member within this time no longer blocks the next one. The listener may hang in it.
+const MAX_SUSPECT_TIME: Duration = Duration::from_secs(5);
+
+/// See the module documentation.
+pub(super) struct Activity {
+    pub(super) last_ack: Instant,
+    /// The latest delivery time of an acknowledged message.
+    pub(super) newest_acked: Option<Instant>,
+    /// Whether a message has timed out since the last acknowledgement. All threads of the listener may hang then.
+    pub(super) is_stuck: bool,
+    suspects_from: Instant,
+    /// The slot of the latest suspect, which has the time of its delivery.
+    suspect: Weak<Instant>,
+}
+
+/// A held suspect owns this until it is acknowledged or returned.
+pub(super) struct SuspectSlot {
+    _delivered_at: Arc<Instant>,
+}
+
+/// Says whether a member may get a suspect. It holds one at a time, so that a crash points to one message.
+pub(super) enum SuspectAdmission {
+    Granted(SuspectSlot),
+    TooEarly,
+    HoldsAnother,
+}
+
+impl Default for Activity {
+    fn default() -> Activity {
+        let now = Instant::now();
+        let share = f64::from(RandomState::new().hash_one(()) as u32) / f64::from(u32::MAX);
+        Activity {
+            last_ack: now,
+            newest_acked: None,
+            is_stuck: false,
+            suspects_from: now + MAX_SUSPECT_DELAY.mul_f64(share),
+            suspect: Weak::new(),
+        }
+    }
+}
+
+impl Activity {
+    pub(super) fn note_ack(&mut self, delivered_at: Instant, now: Instant) {
+        self.last_ack = now;
+        self.newest_acked = self.newest_acked.max(Some(delivered_at));
+        self.is_stuck = false;
+    }
+
+    /// Whether the listener has certainly begun a message that was delivered at this time.
+    pub(super) fn has_overtaken(&self, delivered_at: Instant) -> bool {
+        self.newest_acked > Some(delivered_at + REORDERING_MARGIN)
+    }
+
+    pub(super) fn holds_suspect(&self) -> bool {
+        self.suspect.upgrade().is_some_and(|delivered_at| delivered_at.elapsed() < MAX_SUSPECT_TIME)
+    }
+
+    pub(super) fn admit_suspect(&mut self) -> SuspectAdmission {
+        let now = Instant::now();
+        if now < self.suspects_from {
+            return SuspectAdmission::TooEarly;
+        }
+        if self.holds_suspect() {
+            return SuspectAdmission::HoldsAnother;
+        }
+        let delivered_at = Arc::new(now);
+        self.suspect = Arc::downgrade(&delivered_at);
+        SuspectAdmission::Granted(SuspectSlot { _delivered_at: delivered_at })
+    }
+}

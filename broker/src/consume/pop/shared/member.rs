@@ -1,0 +1,108 @@
+//! The shared queues of one member.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::activity::Activity;
+use super::member_queue::{Holding, MemberQueue, ReturnCause, Status, Usage};
+use crate::base::message::refusal::Refusal;
+use crate::consume::pop::{Event, GroupQueue, Popper, TopicKind, not_master, origin};
+
+/// The shared queues of one member.
+#[derive(Default)]
+pub(crate) struct MemberQueues {
+    /// The key is the address of the [`GroupQueue`].
+    queues: Mutex<HashMap<usize, Arc<MemberQueue>>>,
+    activity: Arc<Mutex<Activity>>,
+}
+
+/// Says whether a member waits for a notice that makes it rebalance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rebalance {
+    Needed,
+    NotNeeded,
+}
+
+impl MemberQueues {
+    /// Applies a commit. It has no effect on a queue that the member has not pulled.
+    pub(crate) fn commit(
+        &self,
+        popper: &Popper,
+        group: &str,
+        topic: &str,
+        id: i32,
+        offset: i64,
+    ) -> Result<(), Refusal> {
+        let queue = popper.topics.find_queue(topic, group, id);
+        let member = queue.and_then(|(_, queue)| self.queues.lock().get(&key(&queue)).cloned());
+        if !popper.is_master() {
+            return Err(not_master());
+        }
+        if let Some(member) = member {
+            member.commit(popper, offset);
+        }
+        Ok(())
+    }
+
+    /// Returns the messages whose time is over at `now`, and forgets the queues that the member has abandoned. In each queue with
+    /// returned messages, one waiting pull looks at them. So the calls for all members wake all pulls.
+    pub(crate) fn expire(&self, popper: &Arc<Popper>, consume_timeout: Duration, now: Instant) -> Rebalance {
+        let mut all = self.all();
+        // If all threads of the listener hang, only the oldest message counts as failed.
+        all.sort_by_cached_key(|member| member.oldest_delivery());
+        let mut rebalance = Rebalance::NotNeeded;
+        for member in all {
+            match member.expire(popper, consume_timeout, now) {
+                Usage::InUse => {}
+                Usage::AwaitsRebalance => rebalance = Rebalance::Needed,
+                Usage::Abandoned => _ = self.queues.lock().remove(&key(&member.queue)),
+            }
+            let has_returned = member.queue.lock().sharing.returned.as_ref().is_some_and(|it| !it.messages.is_empty());
+            if has_returned || member.state.lock().status == Status::MustRestart {
+                wake_one(popper, &member.queue);
+            }
+        }
+        rebalance
+    }
+
+    /// Returns what the member holds of each queue.
+    pub(crate) fn holdings(&self, popper: &Popper) -> Vec<Holding> {
+        self.all().iter().filter_map(|member| member.holding(popper)).collect()
+    }
+
+    /// Returns all messages of the member to its group.
+    pub(crate) fn close(&self, popper: &Popper, cause: ReturnCause) {
+        let all = std::mem::take(&mut *self.queues.lock());
+        for member in all.values() {
+            member.close(popper, cause);
+        }
+    }
+
+    pub(super) fn find_or_create(&self, queue: Arc<GroupQueue>) -> Result<Arc<MemberQueue>, Refusal> {
+        let mut all = self.queues.lock();
+        if let Some(known) = all.get(&key(&queue)) {
+            return Ok(known.clone());
+        }
+        let created = Arc::new(MemberQueue::new(queue, self.activity.clone())?);
+        all.insert(key(&created.queue), created.clone());
+        Ok(created)
+    }
+
+    fn all(&self) -> Vec<Arc<MemberQueue>> {
+        self.queues.lock().values().cloned().collect()
+    }
+}
+
+fn wake_one(popper: &Arc<Popper>, queue: &GroupQueue) {
+    let topic = queue.queue.topic();
+    if let Some(subscription) = popper.topics.find(origin(topic, &queue.group), &queue.group) {
+        popper.wake(&subscription, Event::of(TopicKind::of(topic), queue.queue.id()));
+    }
+}
+
+fn key(queue: &Arc<GroupQueue>) -> usize {
+    Arc::as_ptr(queue) as usize
+}

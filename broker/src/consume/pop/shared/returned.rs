@@ -1,0 +1,118 @@
+//! The messages of a shared queue that the group's position has passed, and that no member holds.
+//!
+//! A returned message is a reference into its queue. It stays in the checkpoint of its first read until a member acknowledges
+//! it, so returning it and delivering it again write nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::base::limits::Reservation;
+use crate::consume::pop::MEMORY;
+use crate::consume::pop::clock::CheckpointId;
+use crate::consume::pop::renewal::Renewal;
+
+/// The revival must first read the acknowledgements from before the release of a lease.
+pub(super) const RELEASE_DELAY: Duration = Duration::from_millis(300);
+/// A message is a suspect after so many of its members have crashed.
+const SUSPECT_CRASHES: u32 = 2;
+/// The memory of a returned or held message.
+pub(super) const MESSAGE_BYTES: usize = 128;
+
+/// The part of a queue's state that only shared queues use.
+#[derive(Debug, Default)]
+pub(in crate::consume::pop) struct Sharing {
+    /// It is `None` before the first use, and after the release of its lease.
+    pub(super) returned: Option<Box<ReturnedMessages>>,
+    /// The end of the commit log at the last reset.
+    reset_at: u64,
+    /// The offset that the last reset has set.
+    reset_to: i64,
+}
+
+/// A message in a checkpoint. The order is that of the offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct MessageRef {
+    pub(super) offset: i64,
+    pub(super) checkpoint: CheckpointId,
+    pub(super) revive_queue: i32,
+}
+
+/// What has happened to a message so far. A restart of the broker forgets it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct History {
+    /// So many connections have closed while they held the message, without unregistering.
+    pub(super) crashes: u32,
+    /// The audience with this version has found that its member does not want the message.
+    pub(super) declined_by: Option<u64>,
+}
+
+/// See the module documentation. Dropping it releases its lease.
+#[derive(Debug)]
+pub(super) struct ReturnedMessages {
+    pub(super) lease: Arc<Renewal>,
+    pub(super) messages: BTreeMap<MessageRef, History>,
+    /// Since this time some messages are below the offsets of the members that want them.
+    pub(super) blocked_since: Option<Instant>,
+    /// The position at the first filtered read under this lease, and the largest variety of an audience since then.
+    pub(super) first_read: Option<(i64, usize)>,
+    memory: Reservation,
+}
+
+impl Sharing {
+    /// Returns the state after a reset to an offset, at this end of the commit log.
+    pub(in crate::consume::pop) fn after_reset(offset: i64, log_end: u64) -> Sharing {
+        Sharing { returned: None, reset_at: log_end, reset_to: offset }
+    }
+
+    /// Returns the offset of a reset that has followed the checkpoint from this end of the commit log.
+    pub(super) fn reset_after(&self, log_end: Option<u64>) -> Option<i64> {
+        log_end.filter(|end| *end < self.reset_at).map(|_| self.reset_to)
+    }
+
+    /// Returns the messages unless the queue has lost this lease.
+    pub(super) fn under(&mut self, lease: &Arc<Renewal>) -> Option<&mut ReturnedMessages> {
+        self.returned.as_deref_mut().filter(|returned| Arc::ptr_eq(&returned.lease, lease))
+    }
+}
+
+impl History {
+    /// Whether the message may be one that kills its consumer.
+    pub(super) fn is_suspect(self) -> bool {
+        self.crashes >= SUSPECT_CRASHES
+    }
+
+    /// Returns how many crashes count as failed deliveries. The first one of a suspect does not.
+    pub(super) fn failed_deliveries(self) -> u32 {
+        self.crashes.saturating_sub(SUSPECT_CRASHES + 1)
+    }
+}
+
+impl ReturnedMessages {
+    pub(super) fn new(lease: Arc<Renewal>) -> ReturnedMessages {
+        let memory = MEMORY.reserve(size_of::<ReturnedMessages>() + size_of::<Renewal>());
+        ReturnedMessages { lease, messages: BTreeMap::new(), blocked_since: None, first_read: None, memory }
+    }
+
+    pub(super) fn add(&mut self, messages: impl IntoIterator<Item = (MessageRef, History)>) {
+        self.messages.extend(messages);
+        self.account();
+    }
+
+    pub(super) fn remove(&mut self, messages: impl IntoIterator<Item = MessageRef>) {
+        for message in messages {
+            self.messages.remove(&message);
+        }
+        self.account();
+    }
+
+    fn account(&mut self) {
+        self.memory.resize(size_of::<ReturnedMessages>() + size_of::<Renewal>() + self.messages.len() * MESSAGE_BYTES);
+    }
+}
+
+impl Drop for ReturnedMessages {
+    fn drop(&mut self) {
+        self.lease.release(RELEASE_DELAY);
+    }
+}

@@ -1,0 +1,164 @@
+//! Decides about the open checkpoints of a shared queue whose lease has ended.
+//!
+//! | the first row that applies | the messages |
+//! | --- | --- |
+//! | The group was deleted without its offsets. | They wait until it is created again. |
+//! | The group shares its queues. | They are returned messages under the queue's present lease. A later reset drops them. |
+//! | The group has ordinary queues. | They are copied to its retry topic, which is all that ordinary consumers read besides their offset. |
+//!
+//! With ordinary queues, a late commit can undo a reset. So a reset then drops only the messages before its offset.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use remoting::attributes::has_shared_queues;
+use store::Queue;
+use store::clock::now_millis;
+use store::record::RecordView;
+
+use super::audience::{GroupTopic, Interest};
+use super::returned::{History, MessageRef, RELEASE_DELAY, ReturnedMessages};
+use crate::consume::pop::clock::{CheckpointId, Timestamp};
+use crate::consume::pop::in_flight::Batch;
+use crate::consume::pop::record::CheckPoint;
+use crate::consume::pop::renewal::Renewal;
+use crate::consume::pop::{Popper, QueueState, TopicKind, origin};
+
+/// `deleteSubGroup` deletes the retry topic after the group, and a running member may create the group again in between.
+const DELETION_DELAY: Duration = Duration::from_secs(5);
+
+/// What happens to the messages of a checkpoint.
+pub(in crate::consume::pop) enum Disposal {
+    Drop,
+    Wait,
+    /// The queue has taken them under this lease.
+    Adopted(Arc<Renewal>),
+    Copy {
+        readers: RetryReaders,
+        /// A reset has skipped the messages before this offset.
+        skipped_before: i64,
+    },
+}
+
+/// The connected members of a group with ordinary queues. Any of them may get a message of the retry topic.
+pub(in crate::consume::pop) struct RetryReaders(Vec<Option<Interest>>);
+
+/// Says what the readers of the retry topic think of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::consume::pop) enum Acceptance {
+    WantedByAll,
+    FilteredOut,
+    /// No member is connected, or the message could reach a member that has not subscribed to it.
+    Uncertain,
+}
+
+/// Says why a group no longer shares its queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SharingEnd {
+    AttributeRemoved,
+    GroupDeleted,
+}
+
+/// An open checkpoint.
+pub(in crate::consume::pop) struct OpenCheckpoint<'a> {
+    pub(in crate::consume::pop) point: &'a CheckPoint<'static>,
+    /// The end of the commit log when it was written.
+    pub(in crate::consume::pop) log_end: Option<u64>,
+    pub(in crate::consume::pop) revive_queue: &'a Queue,
+}
+
+impl RetryReaders {
+    pub(in crate::consume::pop) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(in crate::consume::pop) fn acceptance(&self, record: &RecordView<'_>) -> Acceptance {
+        let wanted_by = self.0.iter().flatten().filter(|interest| interest.wants(record)).count();
+        match wanted_by {
+            0 if self.0.iter().any(Option::is_some) => Acceptance::FilteredOut,
+            1.. if wanted_by == self.0.len() => Acceptance::WantedByAll,
+            _ => Acceptance::Uncertain,
+        }
+    }
+}
+
+impl Popper {
+    /// Releases the leases of a group. The table of groups must have changed before.
+    pub(crate) fn end_sharing(&self, group: &str, end: SharingEnd) {
+        let delay = match end {
+            SharingEnd::AttributeRemoved => RELEASE_DELAY,
+            SharingEnd::GroupDeleted => DELETION_DELAY,
+        };
+        let subscriptions = self.topics.all().into_iter().filter(|subscription| &**subscription.group() == group);
+        for queue in subscriptions.flat_map(|subscription| subscription.queues()) {
+            if let Some(returned) = queue.lock().sharing.returned.take() {
+                returned.lease.release(delay);
+            }
+        }
+    }
+
+    /// Returns the returned messages of a queue, with a new lease if it has none. It returns `None` if the queue is not shared.
+    pub(super) fn begin_sharing<'s>(&self, group: &str, state: &'s mut QueueState) -> Option<&'s mut ReturnedMessages> {
+        // Under the queue's lock, this check cannot overtake `end_sharing` or a demotion.
+        if state.sharing.returned.is_none() && self.is_master() && has_shared_queues(&*self.parts.groups.get(group)?) {
+            state.sharing.returned = Some(Box::new(ReturnedMessages::new(self.owners.grant_lease(group))));
+        }
+        state.sharing.returned.as_deref_mut()
+    }
+
+    /// Applies the rules of the module documentation. The caller has checked that topic and group were not deleted with their offsets.
+    pub(in crate::consume::pop) fn dispose_of(&self, checkpoint: &OpenCheckpoint<'_>) -> Disposal {
+        let OpenCheckpoint { point, log_end, revive_queue } = *checkpoint;
+        let (topic, group) = (&*point.topic, &*point.group);
+        let known = self.topics.find_queue(topic, group, point.queue_id);
+        let reset_to = known.and_then(|(_, queue)| queue.lock().sharing.reset_after(log_end)).unwrap_or(0);
+        if point.unacked().all(|offset| offset < reset_to) {
+            return Disposal::Drop;
+        }
+        let store = &self.parts.store;
+        let Some(queue) = store.queue(topic, point.queue_id) else {
+            return if store.check_restored(topic, point.queue_id).is_ok() { Disposal::Drop } else { Disposal::Wait };
+        };
+        // The acknowledgements of members name the present broker and the present revive topic.
+        let can_adopt = self.log.is_own(point)
+            && revive_queue.topic() == self.log.topic()
+            && self.can_redeliver()
+            && !self.parts.identity.role.is_slave();
+        match self.parts.groups.get(group) {
+            None if point.unacked().all(|offset| offset < queue.reported_min_offset()) => Disposal::Drop,
+            None => Disposal::Wait,
+            Some(settings) if can_adopt && has_shared_queues(&settings) => self.adopt(checkpoint, queue),
+            Some(_) => match self.retry_readers(GroupTopic { group, topic }) {
+                Some(readers) => Disposal::Copy { readers, skipped_before: reset_to },
+                None => Disposal::Wait,
+            },
+        }
+    }
+
+    fn adopt(&self, checkpoint: &OpenCheckpoint<'_>, queue: Arc<Queue>) -> Disposal {
+        let OpenCheckpoint { point, log_end, revive_queue } = *checkpoint;
+        let (topic, group) = (&*point.topic, &*point.group);
+        let subscription = self.topics.of(origin(topic, group), group, now_millis());
+        let queue = subscription.queue(TopicKind::of(topic), point.queue_id, || queue);
+        let mut state = queue.lock();
+        if state.sharing.reset_after(log_end).is_some() {
+            return Disposal::Drop;
+        }
+        let Some(returned) = self.begin_sharing(group, &mut state) else { return Disposal::Wait };
+        let id = CheckpointId { start: point.start, pop_time: Timestamp(point.pop_time) };
+        let reference = |offset| MessageRef { offset, checkpoint: id, revive_queue: revive_queue.id() };
+        returned.add(point.unacked().map(|offset| (reference(offset), History::default())));
+        let lease = returned.lease.clone();
+        let unacked = point.unacked().filter_map(|offset| i32::try_from(offset.checked_sub(id.start)?).ok()).collect();
+        state.in_flight.replace(id, Batch { renewal: Some(lease.clone()), ..Batch::logged(unacked, lease.limit) });
+        self.parts.offsets.mark_changed();
+        Disposal::Adopted(lease)
+    }
+
+    /// Returns `None` if the memory limit has no room for the filters.
+    fn retry_readers(&self, place: GroupTopic<'_>) -> Option<RetryReaders> {
+        let members = self.owners.consumers().map(|consumers| consumers.subscription_lists(place.group));
+        let interests = members.iter().flatten().map(|member| Interest::in_topic(&self.parts.filters, place, member));
+        interests.collect::<Result<_, _>>().ok().map(RetryReaders)
+    }
+}

@@ -1,0 +1,106 @@
+//! What happens when a group begins or ceases to share its queues.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use remoting::ResponseCode;
+use remoting::attributes::{CONSUME_MODE, SHARED};
+use store::lmq::is_lmq;
+
+use super::former_members::FormerClient;
+use super::member::{Member, Origin};
+use super::report::ConsumerKind;
+use super::{SharedGroups, can_share};
+use crate::base::message::refusal::Refusal;
+use crate::consume::pop::shared::{RECONNECT_TIME, ReturnCause, SharingEnd};
+
+impl SharedGroups {
+    /// Checks that a group may share its queues. It knows only the topics of connected members.
+    pub(crate) fn check_start_of_sharing(&self, group: &str) -> Result<(), Refusal> {
+        if !self.popper.can_redeliver() {
+            let remark = format!("{CONSUME_MODE}={SHARED} needs timerWheelEnable=true on this broker");
+            return Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark));
+        }
+        for topic in self.consumers.subscription_times(group).keys().filter(|_| !self.is_shared(group)) {
+            let is_batch = self.topics.get(topic).is_some_and(|topic| topic.send_cache.batch_queues);
+            let obstacle = match () {
+                () if self.static_topics.get(topic).is_some() => "a static topic",
+                () if is_lmq(topic) => "a light queue",
+                () if is_batch => "a topic with queue.type=BatchCQ",
+                () => continue,
+            };
+            let remark =
+                format!("the group {group} cannot have {CONSUME_MODE}={SHARED}, because it reads {topic}, {obstacle}");
+            return Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark));
+        }
+        Ok(())
+    }
+
+    /// Checks that a group may stop sharing its queues. After a loss of the log's end, only a shared pull returns the
+    /// messages below its member's offset to the group. An ordinary commit would skip them.
+    pub(crate) fn check_end_of_sharing(&self, group: &str) -> Result<(), Refusal> {
+        let Some(time) = self.offsets.longest_shared_recovery_time(group) else { return Ok(()) };
+        let remark = format!(
+            "the group {group} must keep {CONSUME_MODE}={SHARED} until its members have reconnected, because this broker may \
+             have lost which messages they hold. Repeat the command when the group has no lag, or in {} s",
+            time.as_secs() + 1
+        );
+        Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark))
+    }
+
+    /// Makes the members of a group rebalance, after it has got the attribute.
+    pub(crate) fn begin_sharing(&self, group: &str) {
+        let unsettled = self.former_members.note_sharing(group);
+        for member in self.consumers.membership(group).into_iter().flat_map(|membership| membership.members) {
+            let (conn, language) = (&member.client.conn, member.client.language);
+            let origin = if unsettled.contains(&conn.id()) { Origin::Unknown } else { Origin::OrdinaryQueues };
+            // After a failure, the member's next request tries again, and gets the error.
+            if can_share(conn, language)
+                && let Ok(member) = self.find_or_create(group, conn, language, origin)
+            {
+                member.note_main_connection();
+            }
+        }
+        self.consumers.request_rebalance(group);
+    }
+
+    /// Makes the members of a group former ones, before it loses the attribute. Otherwise their commits would become the group's
+    /// offsets while the table of groups is being saved.
+    pub(crate) fn prepare_end_of_sharing(&self, group: &str) {
+        let members = self.table.read().get(group).map(|table| table.members.clone()).unwrap_or_default();
+        self.add_former_members(group, &members);
+    }
+
+    /// Hands the messages and the members of a group over to ordinary queues, after it has lost the attribute.
+    pub(crate) fn end_sharing(&self, group: &str, end: SharingEnd) {
+        let members = self.table.write().remove(group).unwrap_or_default().members;
+        self.add_former_members(group, &members);
+        for member in members.values() {
+            member.queues.close(&self.popper, ReturnCause::Other);
+        }
+        self.popper.end_sharing(group, end);
+        self.consumers.request_rebalance(group);
+    }
+
+    fn add_former_members(&self, group: &str, members: &HashMap<u64, Arc<Member>>) {
+        let mut clients: HashMap<u64, FormerClient> = HashMap::new();
+        for member in members.values() {
+            let may_have_shared =
+                member.kind().map_or(member.origin == Origin::Unknown, |it| it == ConsumerKind::Concurrent);
+            if may_have_shared {
+                let main = member.known_main().or_else(|| member.link(members.values())).map(|main| main.conn.id());
+                let conn = member.conn.id();
+                let client = clients.entry(main.unwrap_or(conn)).or_insert(FormerClient { main, sides: Vec::new() });
+                client.sides.extend(Some(conn).filter(|_| main != Some(conn)));
+            }
+        }
+        let admission =
+            RECONNECT_TIME.checked_sub(self.popper.serving_time()).filter(|_| self.has_earlier_members(group));
+        self.former_members.add(group, clients.into_values().collect(), admission);
+    }
+
+    /// Whether members from before a restart or a failover may still be reconnecting.
+    fn has_earlier_members(&self, group: &str) -> bool {
+        self.offsets.topics_of(group).iter().any(|topic| self.popper.may_lack_members(group, topic))
+    }
+}

@@ -1,0 +1,136 @@
+//! Messages in which a listener hangs or dies. The shortest timeout is one minute, so most of these tests are slow.
+
+use std::time::{Duration, Instant};
+
+use test_cluster::requests::create_group;
+use test_cluster::{Cluster, TestClient};
+use test_support::{eventually, eventually_within};
+
+use super::member::{FIRST, GROUP, Member, RETRIES, RETRY_TOPIC, TOPIC, concurrent};
+use super::{bodies, consume_until, join, send, start, two_members_with_messages};
+
+const DEAD_LETTERS: &str = "%DLQ%G";
+/// The group's timeout has certainly passed after this time.
+const PAST_TIMEOUT: Duration = Duration::from_secs(75);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+async fn start_with_retries(retries: u32) -> (Cluster, TestClient) {
+    let cluster = start(Cluster::builder()).await;
+    let master = cluster.client(0);
+    master.ok(create_group(GROUP, &format!(r#","consumeTimeoutMinute":1,"retryMaxTimes":{retries}"#))).await;
+    (cluster, master)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_kills_its_members_becomes_the_only_dead_letter() {
+    let (cluster, master) = start_with_retries(0).await;
+    send(&master, 0..4).await;
+    let (mut consumed, mut deaths) = (Vec::new(), 0);
+    let mut member = join(&cluster, "first").await;
+    eventually_within(Duration::from_secs(120), async || {
+        if member.pull(FIRST).await.iter().any(|body| body == "m001") {
+            deaths += 1;
+            member = join(&cluster, &format!("successor-{deaths}")).await;
+        }
+        member.consume_all(FIRST);
+        consumed.append(&mut member.consumed);
+        master.offset(GROUP, TOPIC, 0).await == Some(4)
+    })
+    .await;
+    assert_eq!(master.bodies(DEAD_LETTERS, 0).await, ["m001"]);
+    assert_eq!((consumed, deaths), (["m000", "m002", "m003"].map(String::from).to_vec(), 4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_message_that_always_hangs_becomes_a_dead_letter_and_its_neighbours_do_not() {
+    let (cluster, master) = start_with_retries(1).await;
+    send(&master, 0..4).await;
+    let mut a = join(&cluster, "a").await;
+    eventually_within(Duration::from_secs(240), async || {
+        // Other messages show that the listener has begun the hanging one.
+        master.send(TOPIC, 1, "", "other").await;
+        for queue in [FIRST, (TOPIC, 1), RETRIES] {
+            while let Some(index) = a.pull(queue).await.iter().position(|body| body != "m000") {
+                a.consume(queue, index);
+            }
+        }
+        a.heartbeat().await.unwrap();
+        tokio::time::sleep(POLL_INTERVAL).await;
+        master.max_offset(DEAD_LETTERS, 0).await > 0
+    })
+    .await;
+    let dead_letters = master.messages(DEAD_LETTERS, 0).await;
+    assert_eq!(Vec::from_iter(dead_letters.iter().map(|it| (&*it.body, it.reconsume_times))), [("m000", 2)]);
+    assert_eq!(master.bodies(RETRY_TOPIC, 0).await, ["m000"]);
+}
+
+/// Keeps a member alive until the group's timeout has passed. It must then still have its first queue's messages.
+async fn assert_no_timeout(master: &TestClient, member: &mut Member, mut work: impl FnMut(&mut Member)) {
+    let (started_at, held) = (Instant::now(), member.pull(FIRST).await);
+    while started_at.elapsed() < PAST_TIMEOUT {
+        member.heartbeat().await.unwrap();
+        assert_eq!(member.pull(FIRST).await, held);
+        work(member);
+        member.commit((TOPIC, 1)).await.unwrap();
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    member.consume_all(FIRST);
+    member.commit(FIRST).await.unwrap();
+    assert_eq!(master.offset(GROUP, TOPIC, 0).await, Some(4));
+    assert_eq!((master.max_offset(RETRY_TOPIC, 0).await, master.max_offset(DEAD_LETTERS, 0).await), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_message_that_waits_behind_earlier_ones_does_not_time_out() {
+    let (cluster, master) = start_with_retries(0).await;
+    send(&master, 0..4).await;
+    for _ in 0..4 {
+        master.send(TOPIC, 1, "", "earlier").await;
+    }
+    let mut member = join(&cluster, "one-thread").await;
+    member.pull((TOPIC, 1)).await;
+    let mut job_started_at = Instant::now();
+    assert_no_timeout(&master, &mut member, |member| {
+        if job_started_at.elapsed() > PAST_TIMEOUT / 4 {
+            member.consume((TOPIC, 1), 0);
+            job_started_at = Instant::now();
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_longer_timeout_of_a_client_applies() {
+    let (cluster, master) = start_with_retries(0).await;
+    send(&master, 0..4).await;
+    let mut report = concurrent();
+    report["consumeTimeout"] = "60".into();
+    let mut member = Member::new("patient", TestClient::new(cluster.addr(0)), report).start().await;
+    assert_no_timeout(&master, &mut member, |_| {}).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn the_messages_of_a_silent_member_return_without_an_attempt() {
+    let (cluster, _silent, mut b) = two_members_with_messages().await;
+    b.consume_all(FIRST);
+    eventually_within(Duration::from_secs(110), async || {
+        b.heartbeat().await.unwrap();
+        tokio::time::sleep(POLL_INTERVAL).await;
+        !b.pull(FIRST).await.is_empty()
+    })
+    .await;
+    assert!(b.caches[&FIRST].messages.values().all(|message| message.reconsume_times == 0));
+    assert_eq!(consume_until(&mut b, &[FIRST], &bodies(0..4)).await, bodies(0..4));
+    assert_eq!(cluster.client(0).max_offset(RETRY_TOPIC, 0).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_hangs_in_an_idle_queue_gets_the_messages_of_a_dead_one() {
+    let (_cluster, dead, mut hanging) = two_members_with_messages().await;
+    drop(dead);
+    eventually(async || hanging.pull(FIRST).await == bodies(0..4)).await;
+}
