@@ -77,3 +77,23 @@ async fn a_replica_does_not_follow_the_master_of_another_group() {
     let successor = cluster.wait_until_in_sync(&replicas).await;
     assert_eq!(cluster.client(successor).bodies("T", 0).await, ["acknowledged"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slave_keeps_its_metadata_if_its_master_has_lost_its_store() {
+    let mut cluster = Cluster::builder().replicas(2).start().await;
+    cluster.client(0).create_topic("T", 1).await;
+    cluster.client(0).send("T", 0, "", "acknowledged").await;
+    let has_topic = async |cluster: &Cluster| {
+        cluster.client(1).call(request(RequestCode::GET_TOPIC_CONFIG, &[("topic", "T")])).await.code == 0
+    };
+    cluster.client(1).wait_for_offset("T", 0, 1).await;
+    cluster.wait("the topic", async || has_topic(&cluster).await.then_some(())).await;
+    // A slave copies all tables when it starts, and otherwise only once a minute.
+    cluster.broker(1).stop().await;
+    cluster.broker(0).kill();
+    cluster.broker(0).wipe();
+    cluster.broker(0).start().await;
+    cluster.broker(1).start().await;
+    wait_for_log(&cluster, 1, 0, &["this slave keeps its own metadata"]).await;
+    assert!(has_topic(&cluster).await);
+}

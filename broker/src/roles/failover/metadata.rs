@@ -52,6 +52,13 @@ const CANDIDATE_PERIOD: Duration = Duration::from_secs(1);
 /// The shortest pause after a copy, as a multiple of its duration.
 const PAUSE_FACTOR: u32 = 5;
 
+/// Says whether the master has all messages of this slave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MasterLog {
+    Whole,
+    Lost,
+}
+
 /// What a [`MetadataSync`] works with.
 #[derive(Clone)]
 pub struct SyncParts {
@@ -193,6 +200,7 @@ impl MetadataSync {
         let mut pause = period;
         let mut all_at: Option<Instant> = None;
         let mut schedule = ShadowSchedule::default();
+        let mut master_log = MasterLog::Whole;
         let mut master = self.master.subscribe();
         // The master may be known already.
         master.mark_changed();
@@ -220,6 +228,15 @@ impl MetadataSync {
                 if let Some(shadow) = shadow {
                     return self.poll_source(shadow, &from, &mut schedule, &known).await;
                 }
+                let is_due = changed || all_at.is_none_or(|at| Instant::now() >= at);
+                if is_due && !is_candidate {
+                    master_log = self.check_master_log(&from, master_log).await;
+                }
+                if master_log == MasterLog::Lost {
+                    all_at = None;
+                    known();
+                    return Ok(());
+                }
                 if changed {
                     self.copy_first_topics().await;
                 }
@@ -228,7 +245,7 @@ impl MetadataSync {
                     known();
                 }
                 let recreated = self.add_recreated();
-                if changed || all_at.is_none_or(|at| Instant::now() >= at) {
+                if is_due {
                     all_at = self.copy_all().await.then(|| Instant::now() + ALL_PERIOD);
                     self.compare_next();
                 } else if self.parts.unknown_topic.swap(false, Ordering::Relaxed) || recreated {
@@ -256,6 +273,25 @@ impl MetadataSync {
                 }
                 .min(ALL_PERIOD);
             }
+        }
+    }
+
+    /// Checks whether a master without a controller has lost messages of this slave. Its tables may then be empty too.
+    async fn check_master_log(&self, master: &str, before: MasterLog) -> MasterLog {
+        let own_end = self.parts.store.log_range().end;
+        if own_end == 0 {
+            return MasterLog::Whole;
+        }
+        match self.client.activity(master).await {
+            Ok(activity) if activity.log_end < own_end => {
+                if before == MasterLog::Whole {
+                    tracing::warn!(master, "the master has lost messages, so this slave keeps its own metadata");
+                }
+                MasterLog::Lost
+            }
+            // New messages make the master's log longer, but only a comparison shows that it is the same one.
+            Ok(_) if self.parts.ha.is_compared() => MasterLog::Whole,
+            _ => before,
         }
     }
 
