@@ -195,6 +195,7 @@ impl SharedGroups {
             && reset_at.is_none_or(|time| time.elapsed() >= RECONNECT_TIME)
             && self.offsets.shared_recovery_time(group, topic, queue_id).is_none()
             && self.offsets.query(group, topic, queue_id) < Some(offset)
+            && offset <= self.popper.queue_end(topic, queue_id)
     }
 
     /// Notes that an operator is about to reset a group.

@@ -1,7 +1,6 @@
 //! Members whose subscriptions differ, as they do during a deployment.
 
 use test_cluster::{Cluster, TestClient, requests};
-use test_support::eventually;
 
 use super::member::{FIRST, GROUP, Member, Queue, RETRIES, RETRY_TOPIC, TOPIC, concurrent};
 use super::{ORDINARY, alter, bodies, consume_rest, consume_until, start};
@@ -101,9 +100,9 @@ async fn without_the_attribute_they_reach_the_retry_topic_when_all_members_want_
     send_tagged(&master, TOPIC, "x", &bodies(4..5)).await;
     old.pull(FIRST).await;
     alter(&master, ORDINARY).await;
-    eventually(async || master.max_offset(RETRY_TOPIC, 0).await > 0).await;
+    assert_eq!(consume_until(&mut old, &[RETRIES], &bodies(4..5)).await, bodies(4..5));
     cluster.broker(0).restart().await;
     assert_eq!(cluster.client(0).bodies(RETRY_TOPIC, 0).await, bodies(4..5));
     let mut next = join(&cluster, "next", &[(TOPIC, "*"), (ADDED_TOPIC, "*")]).await;
-    assert_eq!(consume_until(&mut next, &[RETRIES], &bodies(0..5)).await, bodies(0..5));
+    assert_eq!(consume_until(&mut next, &[RETRIES], &bodies(0..4)).await[..4], bodies(0..4));
 }

@@ -140,6 +140,35 @@ async fn after_the_removal_a_reset_drops_only_the_returned_messages_before_its_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn after_the_removal_returned_messages_survive_the_deletion_of_the_retry_topic() {
+    let (cluster, a, b) = two_members_with_messages().await;
+    let master = cluster.client(0);
+    alter(&master, ORDINARY).await;
+    master.wait_for_offset(RETRY_TOPIC, 0, 8).await;
+    drop((a, b));
+    cluster.mqadmin().ok(&format!("deleteSubGroup -c {} -g G", test_cluster::CLUSTER_NAME)).await;
+    let mut next = join(&cluster, "next").await;
+    assert_eq!(consume_until(&mut next, &[RETRIES], &bodies(0..8)).await, bodies(0..8));
+    // They count as in flight until the group has committed the copies.
+    next.commit(RETRIES).await.unwrap();
+    let progress = async || cluster.mqadmin().ok("consumerProgress -g G").await.stdout;
+    eventually(async || progress().await.contains("Inflight Total: 0")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_offset_beyond_the_queue_is_corrected() {
+    let cluster = start(Cluster::builder()).await;
+    let master = cluster.client(0);
+    alter(&master, ORDINARY).await;
+    master.commit_offset(GROUP, TOPIC, 0, 5).await;
+    alter(&master, SHARED).await;
+    let mut member = join(&cluster, "a").await;
+    assert_eq!(member.try_pull(FIRST).await.unwrap(), ResponseCode::PULL_OFFSET_MOVED);
+    send(&master, 0..8).await;
+    assert_eq!(consume_rest(&master, &mut member, FIRST).await, bodies(0..8));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_slave_sends_a_member_back_to_the_master() {
     let cluster = start(Cluster::builder().replicas(2).keys(COLD_MESSAGES).key("slaveReadEnable", true)).await;
     send(&cluster.client(0), 0..4).await;

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Instant;
 
 use super::open::{ACK_GRACE_MILLIS, Expired};
+use super::shared::Handover;
 use crate::base::limits::{self, Reservation};
 use crate::consume::pop::MEMORY;
 use crate::consume::pop::record::{Ack, CheckPoint};
@@ -34,8 +34,8 @@ pub struct Owned {
     pub point: CheckPoint<'static>,
     pub log_end: Option<u64>,
     pub renewal: Arc<Renewal>,
-    /// For a queue that is no longer shared, its group last had members at this time.
-    members_seen_at: Option<Instant>,
+    /// It exists only for a queue that is no longer shared.
+    handover: Option<Box<Handover>>,
     key: String,
     _memory: Reservation,
 }
@@ -51,30 +51,25 @@ impl OwnedCheckpoints {
         renewal: Arc<Renewal>,
         own: &str,
     ) {
-        let key = point.key(own);
+        let (key, mut handover) = (point.key(own), None);
         if let Some(known) = self.offsets.insert(key.clone(), at)
             && self.points.get(&known).is_some_and(|known| known.log_end == log_end)
             && let Some(original) = self.points.remove(&known)
         {
             point.bits |= original.point.bits;
+            handover = original.handover;
         }
         // The position of the group is in the original.
         point.next = None;
         self.first_end = self.first_end.min(renewal.end(point.pop_time));
         let _memory = MEMORY.reserve(FIXED_BYTES + 3 * key.len() + size_of_val(&point.distances[..]));
-        self.points.insert(at, Owned { point, log_end, renewal, members_seen_at: None, key, _memory });
+        self.points.insert(at, Owned { point, log_end, renewal, handover, key, _memory });
         self.finish(at, &[]);
     }
 
-    /// Notes that the group of the checkpoint `at` has members.
-    pub(super) fn note_members(&mut self, at: i64) {
-        if let Some(owned) = self.points.get_mut(&at) {
-            owned.members_seen_at = Some(Instant::now());
-        }
-    }
-
-    pub(super) fn members_seen_at(&self, at: i64) -> Option<Instant> {
-        self.points.get(&at)?.members_seen_at
+    /// Returns the state of the checkpoint `at`, whose lease has ended.
+    pub(super) fn handover(&mut self, at: i64) -> Option<&mut Handover> {
+        Some(self.points.get_mut(&at)?.handover.get_or_insert_default())
     }
 
     /// Applies an acknowledgement.

@@ -11,7 +11,7 @@ use store::{All, Queue, ReadRequest, ReadResult, Store};
 use super::open::{Expired, OpenCheckPoints};
 use super::owned::OwnedCheckpoints;
 use super::retry::{Retried, Retry};
-use super::shared::{Phase, copy_for_ordinary_queues};
+use super::shared::Phase;
 use crate::base::message::properties::Known;
 use crate::base::names;
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
@@ -247,6 +247,10 @@ impl ReviveQueue {
                 return redeliver(expired, tools, |_, _| false);
             }
             let Expired { point, log_end, offsets } = expired;
+            let Some(handover) = self.owned.handover(at) else { return Vec::new() };
+            if let Some(consumed) = handover.take_consumed(&point.group, tools.offsets) {
+                return consumed;
+            }
             match tools.popper.dispose_of(&OpenCheckpoint { point, log_end: *log_end, revive_queue: &self.queue }) {
                 Disposal::Drop => offsets.clone(),
                 Disposal::Wait => Vec::new(),
@@ -255,12 +259,7 @@ impl ReviveQueue {
                     Vec::new()
                 }
                 Disposal::Copy { readers, skipped_before } => {
-                    if !readers.is_empty() {
-                        self.owned.note_members(at);
-                    } else if !phase.copies_without_members(self.owned.members_seen_at(at)) {
-                        return Vec::new();
-                    }
-                    copy_for_ordinary_queues(expired, &readers, skipped_before, &mut tools.retry)
+                    handover.copy(expired, &readers, skipped_before, phase, tools)
                 }
             }
         });

@@ -1,15 +1,19 @@
 //! Copies messages of shared queues to the retry topic that their group pulls.
 
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use store::Queue;
 use store::record::RecordView;
 
 use super::open::Expired;
 use super::queue::Tools;
-use super::retry::{Retried, Retry};
+use super::retry::Retried;
 use crate::base::names;
 use crate::consume::pop::shared::failure::FailedMessage;
 use crate::consume::pop::shared::revival::{Acceptance, RetryReaders};
+use crate::metadata::tables::offsets::Offsets;
 
 /// The revival has its last turn within this time after a shutdown has closed the connections.
 const MAX_SHUTDOWN_TIME: Duration = Duration::from_secs(30);
@@ -21,12 +25,24 @@ pub(super) enum Phase {
     Stopping,
 }
 
-impl Phase {
-    /// Whether messages are copied although their group has no members. A shutdown may precede a rollback to Java. But it also
-    /// closes the connections of members that have not wanted these messages, and they return after a restart.
-    pub(super) fn copies_without_members(self, members_seen_at: Option<Instant>) -> bool {
-        self == Phase::Stopping && members_seen_at.is_none_or(|time| time.elapsed() > MAX_SHUTDOWN_TIME)
-    }
+/// Moves the messages of a checkpoint to the retry topic, after their queue has ceased to be shared.
+///
+/// A message is copied when all members want it, so that it reaches no other subscriber. It stays in its checkpoint until the
+/// group has committed the copy, because `deleteSubGroup` deletes the retry topic.
+#[derive(Debug, Default)]
+pub(super) struct Handover {
+    /// The group last had members at this time.
+    members_seen_at: Option<Instant>,
+    copies: Option<Copies>,
+}
+
+#[derive(Debug)]
+struct Copies {
+    /// The offsets of the originals.
+    offsets: Vec<i64>,
+    retry_queue: Weak<Queue>,
+    /// The offset after the last copy.
+    end: i64,
 }
 
 /// Copies the messages that have failed since the last turn. It tries again in the next turn if the store rejects one.
@@ -53,31 +69,63 @@ fn copy_failed_message(message: &FailedMessage, tools: &mut Tools<'_>) -> Retrie
     retried
 }
 
-/// Copies the messages of a queue that is no longer shared, and returns the offsets that are done.
-///
-/// A message stays in its checkpoint until all members want it. So it reaches no other subscriber, and neither a reset nor the
-/// deletion of the retry topic can get in between.
-pub(super) fn copy_for_ordinary_queues(
-    expired: &Expired,
-    readers: &RetryReaders,
-    skipped_before: i64,
-    retry: &mut Retry,
-) -> Vec<i64> {
-    let place = expired.point.place();
-    let mut copy = |offset: i64| {
-        let record = retry.record(place, offset)?;
-        let view = RecordView::parse(&record).map_err(|_| Retried::Gone)?;
-        Ok(match readers.acceptance(&view) {
-            _ if offset < skipped_before => Retried::Gone,
-            Acceptance::FilteredOut => Retried::Gone,
-            Acceptance::Uncertain if !readers.is_empty() => Retried::Later,
-            _ => retry.put_for_pulls(place.group, &view, None),
-        })
-    };
-    expired
-        .offsets
-        .iter()
-        .copied()
-        .filter(|offset| copy(*offset).unwrap_or_else(|reason| reason) != Retried::Later)
-        .collect()
+impl Handover {
+    /// Returns the offsets whose copies the group has committed, which may be none. It returns `None` if no copies exist.
+    pub(super) fn take_consumed(&mut self, group: &str, offsets: &Offsets) -> Option<Vec<i64>> {
+        let copies = self.copies.take()?;
+        let queue = copies.retry_queue.upgrade().filter(|queue| !queue.is_deleted())?;
+        if offsets.query(group, queue.topic(), queue.id()) >= Some(copies.end) {
+            return Some(copies.offsets);
+        }
+        self.copies = Some(copies);
+        Some(Vec::new())
+    }
+
+    /// Copies the messages that all members want, and returns the offsets of those that need no copy.
+    pub(super) fn copy(
+        &mut self,
+        expired: &Expired,
+        readers: &RetryReaders,
+        skipped_before: i64,
+        phase: Phase,
+        tools: &mut Tools<'_>,
+    ) -> Vec<i64> {
+        if !readers.is_empty() {
+            self.members_seen_at = Some(Instant::now());
+        } else if !self.copies_without_members(phase) {
+            return Vec::new();
+        }
+        let place = expired.point.place();
+        let mut copy = |offset: i64| {
+            let record = tools.retry.record(place, offset)?;
+            let view = RecordView::parse(&record).map_err(|_| Retried::Gone)?;
+            Ok(match readers.acceptance(&view) {
+                _ if offset < skipped_before => Retried::Gone,
+                Acceptance::FilteredOut => Retried::Gone,
+                Acceptance::Uncertain if !readers.is_empty() => Retried::Later,
+                _ => tools.retry.put_for_pulls(place.group, &view, None),
+            })
+        };
+        let (mut copied, mut gone) = (Vec::new(), Vec::new());
+        for &offset in &expired.offsets {
+            match copy(offset).unwrap_or_else(|reason| reason) {
+                Retried::Done => copied.push(offset),
+                Retried::Gone => gone.push(offset),
+                Retried::Later => {}
+            }
+        }
+        let retry_queue = tools.store.queue(&names::retry_topic(place.group), 0).filter(|_| !copied.is_empty());
+        self.copies = retry_queue.map(|queue| Copies {
+            offsets: copied,
+            end: queue.next_offset().load(Ordering::SeqCst),
+            retry_queue: Arc::downgrade(&queue),
+        });
+        gone
+    }
+
+    /// A shutdown may precede a rollback to Java, which would not deliver the messages. But it also closes the connections of
+    /// members that have not wanted them, and those return after a restart.
+    fn copies_without_members(&self, phase: Phase) -> bool {
+        phase == Phase::Stopping && self.members_seen_at.is_none_or(|time| time.elapsed() > MAX_SHUTDOWN_TIME)
+    }
 }

@@ -32,13 +32,6 @@ pub(super) struct SuspectSlot {
     _delivered_at: Arc<Instant>,
 }
 
-/// Says whether a member may get a suspect. It holds one at a time, so that a crash points to one message.
-pub(super) enum SuspectAdmission {
-    Granted(SuspectSlot),
-    TooEarly,
-    HoldsAnother,
-}
-
 impl Default for Activity {
     fn default() -> Activity {
         let now = Instant::now();
@@ -69,16 +62,14 @@ impl Activity {
         self.suspect.upgrade().is_some_and(|delivered_at| delivered_at.elapsed() < MAX_SUSPECT_TIME)
     }
 
-    pub(super) fn admit_suspect(&mut self) -> SuspectAdmission {
+    /// Returns a slot if the member may get a suspect. It holds one at a time, so that a crash points to one message.
+    pub(super) fn admit_suspect(&mut self) -> Option<SuspectSlot> {
         let now = Instant::now();
-        if now < self.suspects_from {
-            return SuspectAdmission::TooEarly;
-        }
-        if self.holds_suspect() {
-            return SuspectAdmission::HoldsAnother;
+        if now < self.suspects_from || self.holds_suspect() {
+            return None;
         }
         let delivered_at = Arc::new(now);
         self.suspect = Arc::downgrade(&delivered_at);
-        SuspectAdmission::Granted(SuspectSlot { _delivered_at: delivered_at })
+        Some(SuspectSlot { _delivered_at: delivered_at })
     }
 }

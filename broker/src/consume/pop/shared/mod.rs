@@ -115,9 +115,9 @@ pub(super) struct Claim {
 }
 
 impl Claim {
-    /// Returns where a group without a position starts.
+    /// Returns where a group without a position starts. An offset beyond the queue dates from a deleted topic.
     pub(super) fn start_in(&self, queue: &Queue) -> i64 {
-        self.start.min(queue.max_offset()).max(queue.min_offset())
+        if self.start > queue.max_offset() { queue.min_offset() } else { self.start.max(queue.min_offset()) }
     }
 
     /// Returns a number that two claims share if they choose the same returned messages.
@@ -213,6 +213,11 @@ impl Popper {
     /// Whether messages can return to their group, which needs `timerWheelEnable=true`.
     pub(crate) fn can_redeliver(&self) -> bool {
         self.parts.store_config.load().timer_wheel_enable
+    }
+
+    /// Returns the offset after the last message of a queue.
+    pub(crate) fn queue_end(&self, topic: &str, queue_id: i32) -> i64 {
+        self.parts.store.queue(topic, queue_id).map_or(0, |queue| queue.max_offset())
     }
 
     /// Returns how long ago this broker started, or became the master. It is zero after a step back of the clock.

@@ -10,7 +10,7 @@ use program::off_worker;
 use store::{Queue, ReadError, RecordSlice};
 
 use super::Claim;
-use super::activity::{SuspectAdmission, SuspectSlot};
+use super::activity::SuspectSlot;
 use super::audience::Demand;
 use super::member_queue::{HeldMessage, Locked, ReturnCause, Status};
 use super::returned::{History, MessageRef, ReturnedMessages};
@@ -18,7 +18,7 @@ use crate::base::message::refusal::Refusal;
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
 use crate::consume::pop::fetch::{Scan, Source};
 use crate::consume::pop::record::CheckPoint;
-use crate::consume::pop::{Event, MAX_RESPONSE_BYTES, QueueState};
+use crate::consume::pop::{Event, GroupQueue, MAX_RESPONSE_BYTES, QueueState};
 
 /// A member that is further ahead of its group restarts the queue.
 const MAX_MEMBER_LEAD: i64 = 256;
@@ -71,7 +71,13 @@ impl Scan<'_> {
 
     fn serve(&mut self, source: Source<'_>, locked: &mut Locked<'_>, claim: &Claim) -> Result<(), Refusal> {
         self.reread_for_late_member(source, locked.state, claim);
-        if claim.offset > source.queue.queue.max_offset() || claim.offset > position(source) + MAX_MEMBER_LEAD {
+        let GroupQueue { group, queue, .. } = &**source.queue;
+        let end = queue.max_offset();
+        if claim.offset > end && position(source) > end {
+            // An ordinary member has committed that offset. Its pull would have corrected it in the same way.
+            self.popper.parts.offsets.set(group, queue.topic(), queue.id(), end);
+        }
+        if claim.offset > end || claim.offset > position(source) + MAX_MEMBER_LEAD {
             self.restart(locked);
             return Ok(());
         }
@@ -199,12 +205,14 @@ impl Scan<'_> {
 
     fn take_returned(&mut self, source: Source<'_>, locked: &mut Locked<'_>, claim: &Claim) -> Choice {
         let holds_suspect = claim.member.activity.lock().holds_suspect();
-        let is_candidate = |history: &History| {
-            history.declined_by != Some(claim.version()) && !(history.is_suspect() && holds_suspect)
+        // A member waits before a suspect that it cannot get yet. It would otherwise have to restart the queue for it.
+        let is_candidate = |message: &MessageRef, history: &History| {
+            let is_postponed = history.is_suspect() && holds_suspect && message.offset < claim.offset;
+            history.declined_by != Some(claim.version()) && !is_postponed
         };
         let has_candidate_below = returned(locked.state).is_some_and(|returned| {
             let mut below = returned.messages.iter().take_while(|(message, _)| message.offset < claim.offset);
-            below.any(|(_, history)| is_candidate(history))
+            below.any(|(message, history)| is_candidate(message, history))
         });
         if has_candidate_below && !locked.member.has_old_messages() {
             // This makes room for the member's offset. If it fails, the messages at the position fail in the same way.
@@ -212,7 +220,7 @@ impl Scan<'_> {
         }
         let may_go_below = position(source) > claim.offset && !locked.member.has_old_messages();
         let Some(messages) = returned(locked.state) else { return Choice::default() };
-        let candidates = messages.messages.iter_mut().filter(|(_, history)| is_candidate(history));
+        let candidates = messages.messages.iter_mut().filter(|(message, history)| is_candidate(message, history));
         let mut candidates = candidates.peekable();
         if candidates.peek().is_none() {
             return Choice::default();
@@ -266,10 +274,9 @@ impl Scan<'_> {
                         break;
                     }
                     if history.is_suspect() {
-                        match claim.member.activity.lock().admit_suspect() {
-                            SuspectAdmission::Granted(slot) => suspect_slot = Some(slot),
-                            SuspectAdmission::HoldsAnother => continue,
-                            SuspectAdmission::TooEarly => return Choice { must_wait: true, ..choice },
+                        suspect_slot = claim.member.activity.lock().admit_suspect();
+                        if suspect_slot.is_none() {
+                            return Choice { must_wait: true, ..choice };
                         }
                     }
                     choice.chosen.push(Chosen { message, history: *history, record, suspect_slot });

@@ -18,6 +18,7 @@ pub const MAX_RECONSUME_TIMES: u32 = 2;
 pub const MAX_REPLAYED_HISTORY: usize = 300;
 /// The broker may still apply the filter of a member for so long after its end.
 const FILTER_LIFETIME: Duration = Duration::from_secs(5);
+const MIN_CONSUME_TIMEOUT: Duration = Duration::from_secs(60);
 /// The commit log records within this time that a skip has dropped the messages in flight.
 const SKIP_RECORDING_TIME: Duration = Duration::from_secs(5);
 
@@ -114,6 +115,8 @@ struct Progress {
     is_delivered: bool,
     is_complete: bool,
     was_sent_back: bool,
+    /// After the consume timeout, the message is a retry.
+    has_hung: bool,
     /// A listener has given the broker a reason for a dead letter.
     may_be_dead_letter: bool,
 }
@@ -371,10 +374,11 @@ impl Ledger {
     /// Judges the call of a listener, which sees this topic in the message, and returns what the listener does.
     pub fn deliver(&mut self, member: MemberId, body: &str, topic: Option<usize>, pulled_at: Instant) -> Outcome {
         let Member { side, ref name, subscription, is_hanging, joined_at, .. } = self.members[member.0];
+        let has_timeouts = self.started_at.elapsed() >= MIN_CONSUME_TIMEOUT;
         let message = &mut self.messages[index_of(body)];
         let progress = &mut message.progress[side as usize];
         // Each member of an ordinary group reads the retry topic too, and no skip of the original topic affects it.
-        let is_retry = progress.was_sent_back;
+        let is_retry = progress.was_sent_back || progress.has_hung && has_timeouts;
         let has_joined_later = message.removed_at.is_some_and(|time| joined_at.is_none_or(|joined| time < joined));
         let may_be_copy = is_retry || side == Side::Shared && has_joined_later;
         if topic != Some(message.topic) || !may_be_copy && !subscription.wants(message.topic, message.tag) {
@@ -397,6 +401,7 @@ impl Ledger {
         };
         let is_hopeless = outcome == Outcome::Failure && message.behavior.times > MAX_RECONSUME_TIMES;
         progress.is_complete |= is_hopeless;
+        progress.has_hung |= outcome == Outcome::Hang;
         progress.may_be_dead_letter |= is_hopeless || matches!(outcome, Outcome::Hang | Outcome::Death);
         outcome
     }
