@@ -97,7 +97,7 @@ impl Puller {
             return self.redirect_former_member(cx, groups, pull, commit);
         }
         let language = cx.request().language;
-        let committed = groups.committed_offset(cx.conn(), pull.queue());
+        let committed = groups.committed_offset(pull.queue(), pull.commit());
         match groups.service_in_shared_group(&pull.checked.group, cx.conn(), language) {
             Some(Service::Ordinary) => None,
             Some(Service::Unverified) => {
@@ -135,7 +135,7 @@ impl Puller {
         commit: &mut Option<i64>,
     ) -> Option<Outcome> {
         let queue = pull.queue();
-        let committed = groups.committed_offset(cx.conn(), queue);
+        let committed = groups.committed_offset(queue, pull.commit());
         match groups.former_members.align(cx.conn(), queue, pull.request.offset, committed) {
             Alignment::Served { min_commit } => {
                 commit.take_if(|offset| *offset < min_commit);

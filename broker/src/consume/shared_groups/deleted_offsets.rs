@@ -3,11 +3,10 @@
 //! Running members of an ordinary group commit their offsets again. The offset of a sharing member can be above messages that
 //! other members hold, so the broker remembers the group's offsets for those members.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use remoting::server::ConnHandle;
 
 use super::{ConsumedQueue, SharedGroups};
 use crate::base::limits::{self, MEMBERS, Reservation};
@@ -15,7 +14,7 @@ use crate::base::names;
 
 /// The offsets are forgotten after this time. A suspended member is forgotten then too.
 const OFFSET_LIFETIME: Duration = Duration::from_secs(60);
-/// The memory of an offset or a connection, without names.
+/// The memory of an offset, without its names.
 const ENTRY_BYTES: usize = 64;
 
 /// See the module documentation.
@@ -23,7 +22,6 @@ const ENTRY_BYTES: usize = 64;
 pub(super) struct DeletedOffsets(Mutex<HashMap<Box<str>, DeletedGroup>>);
 
 struct DeletedGroup {
-    connections: HashSet<u64>,
     /// The key has a topic and a queue id.
     offsets: HashMap<(Box<str>, i32), i64>,
     expires_at: Instant,
@@ -39,10 +37,9 @@ impl DeletedOffsets {
 }
 
 impl SharedGroups {
-    /// Remembers the offsets of a group for its present members, before they are deleted.
+    /// Remembers the offsets of a group that has running members, before they are deleted.
     pub(crate) fn remember_offsets(&self, group: &str) {
-        let connections = Vec::from_iter(self.table.read().get(group).iter().flat_map(|it| it.members.keys().copied()));
-        if connections.is_empty() {
+        if !self.table.read().get(group).is_some_and(|table| table.members.values().any(|member| member.is_running())) {
             return;
         }
         let mut offsets = Vec::new();
@@ -58,26 +55,22 @@ impl SharedGroups {
         let expires_at = Instant::now() + OFFSET_LIFETIME;
         let mut groups = self.deleted_offsets.0.lock();
         let deleted = groups.entry(group.into()).or_insert_with(|| DeletedGroup {
-            connections: HashSet::new(),
             offsets: HashMap::new(),
             expires_at,
             memory: MEMBERS.reserve(0),
         });
         deleted.expires_at = expires_at;
-        deleted.connections.extend(connections);
         deleted.offsets.extend(offsets);
         let name_bytes: usize = deleted.offsets.keys().map(|(topic, _)| topic.len()).sum();
-        deleted.memory.resize(name_bytes + (deleted.offsets.len() + deleted.connections.len()) * ENTRY_BYTES);
+        deleted.memory.resize(name_bytes + deleted.offsets.len() * ENTRY_BYTES);
     }
 
-    /// Returns the group's offset for a pull. If it was deleted while this member was running, it is stored again.
-    pub(crate) fn committed_offset(&self, conn: &ConnHandle, queue: ConsumedQueue<'_>) -> Option<i64> {
+    /// Returns the group's offset for a pull. A deleted one is stored again if the pull has a commit, as that of a running member has.
+    pub(crate) fn committed_offset(&self, queue: ConsumedQueue<'_>, commit: Option<i64>) -> Option<i64> {
         let ConsumedQueue { group, topic, queue_id } = queue;
         self.offsets.query(group, topic, queue_id).or_else(|| {
-            let mut groups = self.deleted_offsets.0.lock();
-            let deleted = groups.get_mut(group).filter(|deleted| deleted.connections.contains(&conn.id()))?;
-            let offset = deleted.offsets.remove(&(topic.into(), queue_id))?;
-            drop(groups);
+            commit?;
+            let offset = self.deleted_offsets.0.lock().get_mut(group)?.offsets.remove(&(topic.into(), queue_id))?;
             // The topic may have been created again meanwhile.
             (!self.offsets.has_reuse(group, topic, queue_id) && self.offsets.commit(group, topic, queue_id, offset))
                 .then_some(offset)

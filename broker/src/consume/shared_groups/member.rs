@@ -91,6 +91,10 @@ impl Member {
         self.departure.get().is_some()
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.is_main() && self.conn.is_open() && !self.has_left()
+    }
+
     pub(super) fn note_unregistered(&self) {
         self.departure.get_or_init(|| (Instant::now(), ReturnCause::Other));
     }

@@ -563,10 +563,10 @@ impl Scenario {
         self.read_dead_letters().await;
         {
             let master = self.servers.master().await;
-            self.ledger.borrow_mut().remove_attribute();
             if removes_offsets {
-                self.ledger.borrow_mut().forget_history();
+                self.ledger.borrow_mut().delete_offsets();
             }
+            self.ledger.borrow_mut().remove_attribute();
             for Group { name, .. } in self.groups.iter().map(Rc::as_ref) {
                 master.ok(set(requests::delete_group(name), "cleanOffset", removes_offsets)).await;
                 for prefix in ["%RETRY%", "%DLQ%"] {
