@@ -353,6 +353,21 @@ async fn with_the_attribute_a_consumer_starts_at_its_subscription_although_its_h
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn with_the_attribute_the_retry_topic_dates_a_subscription_whose_version_was_renewed() {
+    let cluster = Cluster::builder().start().await;
+    let started_at = next_millisecond().await;
+    cluster.create_topic(requested_topic(), [0]).await;
+    cluster.client(0).send("T", 0, "", "first").await;
+    let mut body: Value = serde_json::from_slice(&requests::heartbeat("new", "G", &["T", "%RETRY%G"]).body).unwrap();
+    for (index, version) in [next_millisecond().await, started_at].into_iter().enumerate() {
+        body["consumerDataSet"][0]["subscriptionDataSet"][index]["subVersion"] = version.into();
+    }
+    let member = TestClient::new(cluster.addr(0));
+    member.ok(requests::with_json(RequestCode::HEART_BEAT, &body)).await;
+    assert_eq!(start(&member, "G", 0).await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn with_the_attribute_a_failover_before_the_first_query_skips_nothing() {
     let mut cluster = Cluster::replica_group().start().await;
     cluster.create_topic(requested_topic(), [0]).await;

@@ -9,6 +9,7 @@ use remoting::body::heartbeat::SubscriptionData;
 
 use super::subscription_time;
 use crate::base::limits::{self, MEMBERS, Reservation};
+use crate::base::names;
 
 /// Holds the subscriptions of one group. A member is the id of a connection.
 #[derive(Default)]
@@ -122,9 +123,12 @@ impl GroupSubscriptions {
             given.iter().for_each(|data| set.raise_version(data));
             set.topics.iter().for_each(|data| merge(&mut self.merged, data, now));
         }
+        // Java's version 5 renews the version of a missing topic at each rebalance, but not that of its retry topic.
+        let retry = given.iter().find(|data| data.topic.starts_with(names::RETRY_PREFIX) && previous.is_none());
         for data in given {
             if let Some(merged) = self.merged.get_mut(&data.topic) {
-                merged.started_at = merged.started_at.min(subscription_time(data.sub_version, merged.since));
+                let times = [data].into_iter().chain(retry).map(|it| subscription_time(it.sub_version, merged.since));
+                merged.started_at = times.fold(merged.started_at, i64::min);
             }
         }
         let with_new = self.merged.len();
