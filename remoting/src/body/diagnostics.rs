@@ -308,7 +308,7 @@ pub struct QueueProgress {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Throttle {
-    /// The client's IP address.
+    /// The client's IP address. For the key `consume.mode`, it is the client's id.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<String>,
     /// The age of the latest one.

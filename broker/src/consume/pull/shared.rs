@@ -99,7 +99,10 @@ impl Puller {
         let language = cx.request().language;
         let committed = groups.committed_offset(pull.queue(), pull.commit());
         match groups.service_in_shared_group(&pull.checked.group, cx.conn(), language) {
-            Some(Service::Ordinary) => None,
+            Some(Service::Ordinary) => {
+                groups.note_ordinary_pull(pull.queue());
+                None
+            }
             Some(Service::Unverified) => {
                 commit.take_if(|offset| !groups.may_commit_unverified(pull.queue(), *offset));
                 None

@@ -4,13 +4,14 @@
 //! other members hold, so the broker remembers the group's offsets for those members.
 
 use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use store::Queue;
 
 use super::{ConsumedQueue, SharedGroups};
 use crate::base::limits::{self, MEMBERS, Reservation};
-use crate::base::names;
 
 /// The offsets are forgotten after this time. A suspended member is forgotten then too.
 const OFFSET_LIFETIME: Duration = Duration::from_secs(60);
@@ -23,9 +24,15 @@ pub(super) struct DeletedOffsets(Mutex<HashMap<Box<str>, DeletedGroup>>);
 
 struct DeletedGroup {
     /// The key has a topic and a queue id.
-    offsets: HashMap<(Box<str>, i32), i64>,
+    offsets: HashMap<(Box<str>, i32), DeletedOffset>,
     expires_at: Instant,
     memory: Reservation,
+}
+
+struct DeletedOffset {
+    offset: i64,
+    /// The offset is void if its topic is deleted.
+    queue: Weak<Queue>,
 }
 
 impl DeletedOffsets {
@@ -43,13 +50,12 @@ impl SharedGroups {
             return;
         }
         let mut offsets = Vec::new();
-        // The retry topic is deleted with its group.
-        for topic in
-            self.offsets.topics_except_lite(group).into_iter().filter(|topic| *topic != names::retry_topic(group))
-        {
+        for topic in self.offsets.topics_except_lite(group) {
             for (queue_id, committed) in self.offsets.queues(group, &topic).unwrap_or_default() {
-                let oldest = self.popper.shared_start(group, &topic, queue_id, committed);
-                offsets.push(((Box::from(topic.as_str()), queue_id), oldest));
+                let Some(queue) = self.popper.stored_queue(&topic, queue_id) else { continue };
+                let offset = self.popper.shared_start(group, &topic, queue_id, committed);
+                let deleted = DeletedOffset { offset, queue: Arc::downgrade(&queue) };
+                offsets.push(((Box::from(topic.as_str()), queue_id), deleted));
             }
         }
         let expires_at = Instant::now() + OFFSET_LIFETIME;
@@ -70,10 +76,9 @@ impl SharedGroups {
         let ConsumedQueue { group, topic, queue_id } = queue;
         self.offsets.query(group, topic, queue_id).or_else(|| {
             commit?;
-            let offset = self.deleted_offsets.0.lock().get_mut(group)?.offsets.remove(&(topic.into(), queue_id))?;
-            // The topic may have been created again meanwhile.
-            (!self.offsets.has_reuse(group, topic, queue_id) && self.offsets.commit(group, topic, queue_id, offset))
-                .then_some(offset)
+            let DeletedOffset { offset, queue } =
+                self.deleted_offsets.0.lock().get_mut(group)?.offsets.remove(&(topic.into(), queue_id))?;
+            (!queue.upgrade()?.is_deleted() && self.offsets.commit(group, topic, queue_id, offset)).then_some(offset)
         })
     }
 }

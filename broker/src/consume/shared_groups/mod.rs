@@ -195,7 +195,16 @@ impl SharedGroups {
             && reset_at.is_none_or(|time| time.elapsed() >= RECONNECT_TIME)
             && self.offsets.shared_recovery_time(group, topic, queue_id).is_none()
             && self.offsets.query(group, topic, queue_id) < Some(offset)
-            && offset <= self.popper.queue_end(topic, queue_id)
+            && offset <= self.popper.stored_queue(topic, queue_id).map_or(0, |queue| queue.max_offset())
+    }
+
+    /// Notes the pull of a member that does not share. If no member shares, it must get the returned messages of the queue.
+    pub(crate) fn note_ordinary_pull(&self, ConsumedQueue { group, topic, queue_id }: ConsumedQueue<'_>) {
+        let may_share = |member: &Arc<Member>| member.kind().is_none_or(|kind| kind == ConsumerKind::Concurrent);
+        let has_sharing_members = self.table.read().get(group).is_some_and(|it| it.members.values().any(may_share));
+        if !has_sharing_members && !self.popper.may_lack_members(group, topic) {
+            self.popper.hand_over(group, topic, queue_id);
+        }
     }
 
     /// Notes that an operator is about to reset a group.
@@ -263,8 +272,8 @@ impl SharedGroups {
         members.into_iter().flat_map(of_member).collect()
     }
 
-    /// Returns the addresses of the members that pull ordinary queues, although their group shares them.
-    pub(crate) fn ordinary_members(&self, group: &str) -> Vec<SocketAddr> {
+    /// Returns the client ids of the members that pull ordinary queues, although their group shares them.
+    pub(crate) fn ordinary_members(&self, group: &str) -> Vec<String> {
         let membership = self.asks_members(group).then(|| self.consumers.membership(group)).flatten();
         let clients = membership.into_iter().flat_map(|membership| membership.members).map(|member| member.client);
         let ordinary = clients.filter(|client| {
@@ -274,7 +283,7 @@ impl SharedGroups {
                     Some(Service::Ordinary | Service::Unverified)
                 )
         });
-        ordinary.map(|client| client.conn.client()).collect()
+        ordinary.map(|client| client.id.to_string()).collect()
     }
 
     fn client_id(&self, group: &str, member: &Arc<Member>) -> Option<Arc<str>> {

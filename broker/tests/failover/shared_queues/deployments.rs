@@ -1,9 +1,10 @@
 //! Members whose subscriptions differ, as they do during a deployment.
 
 use test_cluster::{Cluster, TestClient, requests};
+use test_support::eventually;
 
 use super::member::{FIRST, GROUP, Member, Queue, RETRIES, RETRY_TOPIC, TOPIC, concurrent};
-use super::{ORDINARY, alter, bodies, consume_rest, consume_until, start};
+use super::{ORDINARY, alter, bodies, consume_rest, consume_until, start, two_members_with_messages};
 
 const ADDED_TOPIC: &str = "Added";
 const ADDED: Queue = (ADDED_TOPIC, 0);
@@ -101,8 +102,21 @@ async fn without_the_attribute_they_reach_the_retry_topic_when_all_members_want_
     old.pull(FIRST).await;
     alter(&master, ORDINARY).await;
     assert_eq!(consume_until(&mut old, &[RETRIES], &bodies(4..5)).await, bodies(4..5));
+    old.commit(RETRIES).await.unwrap();
+    let progress = async || cluster.mqadmin().ok("consumerProgress -g G").await.stdout;
+    eventually(async || progress().await.contains("Inflight Total: 4")).await;
     cluster.broker(0).restart().await;
     assert_eq!(cluster.client(0).bodies(RETRY_TOPIC, 0).await, bodies(4..5));
     let mut next = join(&cluster, "next", &[(TOPIC, "*"), (ADDED_TOPIC, "*")]).await;
-    assert_eq!(consume_until(&mut next, &[RETRIES], &bodies(0..4)).await[..4], bodies(0..4));
+    assert_eq!(consume_until(&mut next, &[RETRIES], &bodies(0..4)).await, bodies(0..4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_orderly_member_that_is_left_alone_gets_the_returned_messages() {
+    let (cluster, a, b) = two_members_with_messages().await;
+    let mut report = concurrent();
+    report["PROP_CONSUMEORDERLY"] = "true".into();
+    let mut orderly = Member::new("orderly", TestClient::new(cluster.addr(0)), report).start().await;
+    drop((a, b));
+    assert_eq!(consume_until(&mut orderly, &[FIRST, RETRIES], &bodies(0..8)).await, bodies(0..8));
 }

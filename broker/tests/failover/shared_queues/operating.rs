@@ -80,14 +80,17 @@ async fn doctor_names_a_member_that_holds_messages_without_progress() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_the_members_that_do_not_share() {
-    let cluster = start(Cluster::builder()).await;
+    let cluster = start(Cluster::builder().masters(2)).await;
     let _sharing = Member::join("sharing", TestClient::new(cluster.addr(0))).await;
     assert_eq!(findings(&cluster, "--quick", "members-not-sharing").await, [""; 0]);
     let mut report = concurrent();
     report["PROP_CONSUMEORDERLY"] = "true".into();
-    let _orderly = Member::new("orderly", TestClient::new(cluster.addr(0)), report).start().await;
+    let mut connections = Vec::new();
+    for broker in cluster.all() {
+        connections.push(Member::new("orderly", TestClient::new(cluster.addr(broker)), report.clone()).start().await);
+    }
     let found = findings(&cluster, "--quick", "members-not-sharing").await.concat();
-    assert!(found.contains("the member orderly gets ordinary queues") && !found.contains("member sharing"), "{found}");
+    assert!(found.contains("the member orderly gets ordinary queues") && found.contains("with 1 member."), "{found}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,8 +12,6 @@ const REORDERING_MARGIN: Duration = Duration::from_secs(1);
 /// A new member gets its first suspect after a random share of this time. Otherwise the suspects of two brokers would always
 /// arrive together, and each crash would count against both.
 const MAX_SUSPECT_DELAY: Duration = Duration::from_secs(2);
-/// A suspect that has not killed its member within this time no longer blocks the next one. The listener may hang in it.
-const MAX_SUSPECT_TIME: Duration = Duration::from_secs(5);
 
 /// See the module documentation.
 pub(super) struct Activity {
@@ -23,13 +21,13 @@ pub(super) struct Activity {
     /// Whether a message has timed out since the last acknowledgement. All threads of the listener may hang then.
     pub(super) is_stuck: bool,
     suspects_from: Instant,
-    /// The slot of the latest suspect, which has the time of its delivery.
+    /// The slot of the latest suspect, which has the time at which it expires.
     suspect: Weak<Instant>,
 }
 
 /// A held suspect owns this until it is acknowledged or returned.
 pub(super) struct SuspectSlot {
-    _delivered_at: Arc<Instant>,
+    _expires_at: Arc<Instant>,
 }
 
 impl Default for Activity {
@@ -59,17 +57,18 @@ impl Activity {
     }
 
     pub(super) fn holds_suspect(&self) -> bool {
-        self.suspect.upgrade().is_some_and(|delivered_at| delivered_at.elapsed() < MAX_SUSPECT_TIME)
+        self.suspect.upgrade().is_some_and(|expires_at| Instant::now() < *expires_at)
     }
 
     /// Returns a slot if the member may get a suspect. It holds one at a time, so that a crash points to one message.
-    pub(super) fn admit_suspect(&mut self) -> Option<SuspectSlot> {
+    /// The slot expires after `time`, because the listener may hang.
+    pub(super) fn admit_suspect(&mut self, time: Duration) -> Option<SuspectSlot> {
         let now = Instant::now();
         if now < self.suspects_from || self.holds_suspect() {
             return None;
         }
-        let delivered_at = Arc::new(now);
-        self.suspect = Arc::downgrade(&delivered_at);
-        Some(SuspectSlot { _delivered_at: delivered_at })
+        let expires_at = Arc::new(now + time);
+        self.suspect = Arc::downgrade(&expires_at);
+        Some(SuspectSlot { _expires_at: expires_at })
     }
 }

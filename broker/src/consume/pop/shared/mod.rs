@@ -215,9 +215,9 @@ impl Popper {
         self.parts.store_config.load().timer_wheel_enable
     }
 
-    /// Returns the offset after the last message of a queue.
-    pub(crate) fn queue_end(&self, topic: &str, queue_id: i32) -> i64 {
-        self.parts.store.queue(topic, queue_id).map_or(0, |queue| queue.max_offset())
+    /// Returns a queue of the store, unless it has never had a message.
+    pub(crate) fn stored_queue(&self, topic: &str, queue_id: i32) -> Option<Arc<Queue>> {
+        self.parts.store.queue(topic, queue_id)
     }
 
     /// Returns how long ago this broker started, or became the master. It is zero after a step back of the clock.

@@ -16,6 +16,10 @@ use crate::consume::pop::renewal::Renewal;
 pub(super) const RELEASE_DELAY: Duration = Duration::from_millis(300);
 /// A message is a suspect after so many of its members have crashed.
 const SUSPECT_CRASHES: u32 = 2;
+/// A member gets no other suspect for this time, unless it acknowledges the one that it holds.
+pub(super) const MIN_ISOLATION_TIME: Duration = Duration::from_secs(5);
+/// A message may need this time to kill its member.
+const MAX_ISOLATION_TIME: Duration = Duration::from_secs(60);
 /// The memory of a returned or held message.
 pub(super) const MESSAGE_BYTES: usize = 128;
 
@@ -24,6 +28,8 @@ pub(super) const MESSAGE_BYTES: usize = 128;
 pub(in crate::consume::pop) struct Sharing {
     /// It is `None` before the first use, and after the release of its lease.
     pub(super) returned: Option<Box<ReturnedMessages>>,
+    /// No member of the group shares the queue, so its messages go to the retry topic until one pulls again.
+    pub(super) is_handed_over: bool,
     /// The end of the commit log at the last reset.
     reset_at: u64,
     /// The offset that the last reset has set.
@@ -62,7 +68,7 @@ pub(super) struct ReturnedMessages {
 impl Sharing {
     /// Returns the state after a reset to an offset, at this end of the commit log.
     pub(in crate::consume::pop) fn after_reset(offset: i64, log_end: u64) -> Sharing {
-        Sharing { returned: None, reset_at: log_end, reset_to: offset }
+        Sharing { reset_at: log_end, reset_to: offset, ..Sharing::default() }
     }
 
     /// Returns the offset of a reset that has followed the checkpoint from this end of the commit log.
@@ -80,6 +86,11 @@ impl History {
     /// Whether the message may be one that kills its consumer.
     pub(super) fn is_suspect(self) -> bool {
         self.crashes >= SUSPECT_CRASHES
+    }
+
+    /// Returns for how long a suspect stays alone. That time is long if the next crash counts as its failure.
+    pub(super) fn isolation_time(self) -> Duration {
+        if self.crashes > SUSPECT_CRASHES { MAX_ISOLATION_TIME } else { MIN_ISOLATION_TIME }
     }
 
     /// Returns how many crashes count as failed deliveries. The first one of a suspect does not.

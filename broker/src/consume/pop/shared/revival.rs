@@ -3,7 +3,7 @@
 //! | the first row that applies | the messages |
 //! | --- | --- |
 //! | The group was deleted without its offsets. | They wait until it is created again. |
-//! | The group shares its queues. | They are returned messages under the queue's present lease. A later reset drops them. |
+//! | The group shares its queues, and not only ordinary members pull. | They are returned messages under the queue's present lease. A later reset drops them. |
 //! | The group has ordinary queues. | They are copied to its retry topic, which is all that ordinary consumers read besides their offset. |
 //!
 //! With ordinary queues, a late commit can undo a reset. So a reset then drops only the messages before its offset.
@@ -97,11 +97,19 @@ impl Popper {
         }
     }
 
+    /// Releases the returned messages of a queue, because the group has only members with ordinary queues.
+    pub(crate) fn hand_over(&self, group: &str, topic: &str, queue_id: i32) {
+        let Some((_, queue)) = self.topics.find_queue(topic, group, queue_id) else { return };
+        let sharing = &mut queue.lock().sharing;
+        sharing.is_handed_over |= sharing.returned.take().is_some();
+    }
+
     /// Returns the returned messages of a queue, with a new lease if it has none. It returns `None` if the queue is not shared.
     pub(super) fn begin_sharing<'s>(&self, group: &str, state: &'s mut QueueState) -> Option<&'s mut ReturnedMessages> {
         // Under the queue's lock, this check cannot overtake `end_sharing` or a demotion.
         if state.sharing.returned.is_none() && self.is_master() && has_shared_queues(&*self.parts.groups.get(group)?) {
             state.sharing.returned = Some(Box::new(ReturnedMessages::new(self.owners.grant_lease(group))));
+            state.sharing.is_handed_over = false;
         }
         state.sharing.returned.as_deref_mut()
     }
@@ -111,7 +119,10 @@ impl Popper {
         let OpenCheckpoint { point, log_end, revive_queue } = *checkpoint;
         let (topic, group) = (&*point.topic, &*point.group);
         let known = self.topics.find_queue(topic, group, point.queue_id);
-        let reset_to = known.and_then(|(_, queue)| queue.lock().sharing.reset_after(log_end)).unwrap_or(0);
+        let (reset_to, is_handed_over) = known.map_or((0, false), |(_, queue)| {
+            let sharing = &queue.lock().sharing;
+            (sharing.reset_after(log_end).unwrap_or(0), sharing.is_handed_over)
+        });
         if point.unacked().all(|offset| offset < reset_to) {
             return Disposal::Drop;
         }
@@ -120,7 +131,8 @@ impl Popper {
             return if store.check_restored(topic, point.queue_id).is_ok() { Disposal::Drop } else { Disposal::Wait };
         };
         // The acknowledgements of members name the present broker and the present revive topic.
-        let can_adopt = self.log.is_own(point)
+        let can_adopt = !is_handed_over
+            && self.log.is_own(point)
             && revive_queue.topic() == self.log.topic()
             && self.can_redeliver()
             && !self.parts.identity.role.is_slave();

@@ -13,7 +13,7 @@ use super::Claim;
 use super::activity::SuspectSlot;
 use super::audience::Demand;
 use super::member_queue::{HeldMessage, Locked, ReturnCause, Status};
-use super::returned::{History, MessageRef, ReturnedMessages};
+use super::returned::{History, MIN_ISOLATION_TIME, MessageRef, ReturnedMessages};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
 use crate::consume::pop::fetch::{Scan, Source};
@@ -37,6 +37,14 @@ struct Chosen {
     history: History,
     record: RecordSlice,
     suspect_slot: Option<SuspectSlot>,
+}
+
+/// The state of a member that decides which returned messages it can get.
+#[derive(Clone, Copy)]
+struct Reach {
+    /// It can acknowledge messages below its offset.
+    may_go_below: bool,
+    holds_messages: bool,
 }
 
 /// The result of a look at the returned messages.
@@ -218,14 +226,17 @@ impl Scan<'_> {
             // This makes room for the member's offset. If it fails, the messages at the position fail in the same way.
             _ = self.pass_until(source, locked.state, claim.offset + 1);
         }
-        let may_go_below = position(source) > claim.offset && !locked.member.has_old_messages();
+        let reach = Reach {
+            may_go_below: position(source) > claim.offset && !locked.member.has_old_messages(),
+            holds_messages: !locked.member.held.is_empty(),
+        };
         let Some(messages) = returned(locked.state) else { return Choice::default() };
         let candidates = messages.messages.iter_mut().filter(|(message, history)| is_candidate(message, history));
         let mut candidates = candidates.peekable();
         if candidates.peek().is_none() {
             return Choice::default();
         }
-        let choice = off_worker(|| self.choose(&source.queue.queue, candidates, claim, may_go_below));
+        let choice = off_worker(|| self.choose(&source.queue.queue, candidates, claim, reach));
         if !choice.chosen.is_empty() {
             messages.blocked_since = None;
             messages.remove(choice.chosen.iter().map(|chosen| chosen.message));
@@ -241,7 +252,7 @@ impl Scan<'_> {
         queue: &Queue,
         candidates: impl Iterator<Item = (&'m MessageRef, &'m mut History)>,
         claim: &Claim,
-        may_go_below: bool,
+        Reach { may_go_below, holds_messages }: Reach,
     ) -> Choice {
         let (mut choice, mut bytes) = (Choice::default(), 0);
         for (&message, history) in candidates {
@@ -274,7 +285,9 @@ impl Scan<'_> {
                         break;
                     }
                     if history.is_suspect() {
-                        suspect_slot = claim.member.activity.lock().admit_suspect();
+                        // An earlier message may block the commit of the suspect.
+                        let time = if holds_messages { MIN_ISOLATION_TIME } else { history.isolation_time() };
+                        suspect_slot = claim.member.activity.lock().admit_suspect(time);
                         if suspect_slot.is_none() {
                             return Choice { must_wait: true, ..choice };
                         }

@@ -90,7 +90,7 @@ struct Member {
     is_suspended: bool,
     /// Its listener hangs in every message.
     is_hanging: bool,
-    /// The master has accepted its first heartbeat by this time.
+    /// The master has accepted the first heartbeat of its connection by this time.
     joined_at: Option<Instant>,
     ended_at: Option<Instant>,
 }
@@ -237,7 +237,10 @@ impl Ledger {
 
     pub fn delete_topic(&mut self, topic: usize) {
         self.skip(topic);
-        self.new_claims[topic] = if self.has_attribute { Claim::Conditional } else { Claim::None };
+        // The broker corrects the offsets only of members whose heartbeat it has.
+        let mut members = self.members.iter().filter(|it| it.side == Side::Shared && it.ended_at.is_none());
+        self.new_claims[topic] =
+            if self.has_attribute && members.all(|it| it.is_registered) { Claim::Conditional } else { Claim::None };
         for message in self.messages_of(topic) {
             message.is_deleted = true;
         }
@@ -367,7 +370,7 @@ impl Ledger {
 
     pub fn disconnect(&mut self, member: MemberId) {
         self.connection_epoch += 1;
-        self.members[member.0].is_registered = false;
+        (self.members[member.0].is_registered, self.members[member.0].joined_at) = (false, None);
         if self.members[member.0].is_suspended {
             // The broker cannot tell that the old offset on the new connection dates from shared queues.
             self.forget_history();

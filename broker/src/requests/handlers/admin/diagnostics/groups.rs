@@ -178,8 +178,9 @@ impl GroupReports {
 
     /// Reports each member that gets ordinary queues although its group shares them.
     fn ordinary_members(&self, group: &str) -> impl Iterator<Item = Throttle> {
-        self.shared_groups.ordinary_members(group).into_iter().take(MAX_REPORTED_MEMBERS).map(|address| Throttle {
-            address: Some(address.to_string()),
+        self.shared_groups.ordinary_members(group).into_iter().take(MAX_REPORTED_MEMBERS).map(|client_id| Throttle {
+            // A member has another address at each broker.
+            address: Some(client_id),
             key: CONSUME_MODE.to_owned(),
             receives: true,
             ..Throttle::default()
