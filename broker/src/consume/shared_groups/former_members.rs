@@ -114,6 +114,15 @@ impl FormerMembers {
         former.members.keys().copied().collect()
     }
 
+    /// Lets the members commit the offsets of a reset. A client does so before it pulls there.
+    pub(super) fn note_reset(&self, group: &str) {
+        for member in self.groups.read().get(group).iter().flat_map(|former| former.members.values()) {
+            for (first_pull, _) in member.lock().first_pulls.values_mut() {
+                *first_pull = 0;
+            }
+        }
+    }
+
     /// Checks an ordinary pull at `offset`. `committed` is the offset of the group.
     pub(crate) fn align(
         &self,
@@ -129,8 +138,8 @@ impl FormerMembers {
         let committed = committed.filter(|offset| *offset >= 0);
         let key = (queue.topic.into(), queue.queue_id);
         if let Some((first_pull, _)) = member.first_pulls.get_mut(&key) {
-            // A reset can move the client back, and it then commits the new offset before it pulls there.
-            *first_pull = offset.min(*first_pull).min(committed.unwrap_or(offset));
+            // The client moves back if its topic is created again.
+            *first_pull = offset.min(*first_pull);
             return Alignment::Served { min_commit: *first_pull };
         }
         match committed {

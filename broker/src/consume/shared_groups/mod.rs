@@ -209,6 +209,7 @@ impl SharedGroups {
 
     /// Notes that an operator is about to reset a group.
     pub(crate) fn note_reset(&self, group: &str) {
+        self.former_members.note_reset(group);
         if let Some(table) = self.table.write().get_mut(group) {
             table.reset_at = Some(Instant::now());
         }

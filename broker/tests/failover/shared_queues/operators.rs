@@ -115,9 +115,11 @@ async fn a_former_member_can_commit_the_offset_of_a_reset() {
     let mut member = join(&cluster, "version-4").await;
     consume_rest(&master, &mut member, FIRST).await;
     alter(&master, ORDINARY).await;
-    member.pull(FIRST).await;
+    let waiting = member.begin_long_poll(FIRST).await;
     cluster.mqadmin().ok("resetOffsetByTime -g G -t T -s 1").await;
-    assert_eq!(member.try_pull(FIRST).await.unwrap(), ResponseCode::PULL_OFFSET_MOVED);
+    send(&master, 4..5).await;
+    let response = member.client.response(waiting).await;
+    assert_eq!(member.receive(FIRST, &response), ResponseCode::PULL_OFFSET_MOVED);
     // The client's timer still commits the old offset, until the client drops the queue.
     for offset in [4, 0] {
         member.call(requests::commit_offset(GROUP, TOPIC, 0, offset)).await.unwrap();
