@@ -150,7 +150,10 @@ impl CheckPoint<'_> {
 
     /// The message with a queue offset.
     pub fn index_of(&self, offset: i64) -> Option<usize> {
-        (0..self.len()).find(|index| self.offset_at(*index) == offset)
+        // Without a filter the offsets are consecutive.
+        let expected = offset.checked_sub(self.start).and_then(|distance| usize::try_from(distance).ok());
+        let mut indexes = expected.filter(|index| *index < self.len()).into_iter().chain(0..self.len());
+        indexes.find(|index| self.offset_at(*index) == offset)
     }
 
     /// The offsets of the messages whose bit is not set.
