@@ -86,8 +86,8 @@ pub struct Consumer {
     group: Rc<Group>,
     id: MemberId,
     client_id: String,
-    /// The unit is a millisecond since the epoch.
-    started_at: i64,
+    /// The unit is a nanosecond, because real processes rarely start in the same millisecond.
+    started_at: u128,
     connections: Connections,
     /// It is cancelled when the process ends.
     ended: CancellationToken,
@@ -136,7 +136,7 @@ impl Consumer {
             group: group.clone(),
             id: group.ledger.borrow_mut().add_member(group.side, name, profile.subscription),
             client_id: format!("{name}@{}", group.name),
-            started_at: now_millis(),
+            started_at: SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos(),
             connections: Connections::default(),
             started: ended.child_token(),
             ended,
