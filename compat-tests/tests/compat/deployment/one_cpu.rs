@@ -8,6 +8,7 @@ use compat_tests::harness::ServerKind;
 use remoting::RequestCode;
 use test_cluster::requests::{create_group, create_topic, message};
 use test_cluster::{Cluster, Relay};
+use test_support::eventually;
 
 use super::member::{Client, Cpus, Journal, Member, REQUESTS_FILE};
 use super::servers::{self, FIRST_BROKERS};
@@ -126,8 +127,10 @@ async fn a_group_can_be_shared_just_after_its_start() {
     application.member.command(&["start", "G", "JavaPush", "first", "TAG", "*", "*"]);
     application.consume("G", "old").await;
     application.share("G").await;
+    // The member keeps its ordinary queues until the broker may ask it.
+    application.consume("G", "early").await;
+    eventually(async || application.was_asked()).await;
     application.consume_twice("G").await;
-    assert!(application.was_asked());
 }
 
 /// The restarted broker does not know that the consumer has no offset of an empty queue, so its first request blocks it.
