@@ -106,7 +106,8 @@ async fn a_queue_keeps_its_turn_when_its_long_poll_ends() {
         for _ in 0..4 {
             client.write(read(2, LONG_POLL_MILLIS)).await;
         }
-        assert!(client.call(read(0, 200)).await.body.is_empty());
+        // Requests that arrive together join the line in any order, so this one may get a token at first.
+        eventually(async || client.call(read(0, 200)).await.body.is_empty()).await;
         let newcomer = client.write(read(1, LONG_POLL_MILLIS)).await;
         let repeated = client.write(read(0, LONG_POLL_MILLIS)).await;
         tokio::select! {

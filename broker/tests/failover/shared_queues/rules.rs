@@ -4,6 +4,7 @@ use remoting::{Language, RequestCode, ResponseCode};
 use serde_json::{Value, json};
 use test_cluster::requests::{self, create_group, set};
 use test_cluster::{Cluster, Fault, TestClient};
+use test_support::eventually;
 
 use super::member::{FIRST, GROUP, Member, RETRIES, RETRY_TOPIC, TOPIC, concurrent};
 use super::{ORDINARY, SHARED, alter, bodies, consume_until, join, send, start, two_members_with_messages};
@@ -322,7 +323,8 @@ async fn under_a_rate_a_shared_queue_keeps_its_turn_when_its_long_poll_ends() {
         other.begin_long_poll(FIRST).await;
     }
     let short_poll = set(set(a.next_pull((TOPIC, 1)).await.unwrap(), "sysFlag", 2), "suspendTimeoutMillis", 200);
-    assert_eq!(a.call(short_poll).await.unwrap().code, ResponseCode::PULL_NOT_FOUND.0);
+    // Requests that arrive together join the line in any order, so this one may get a token at first.
+    eventually(async || a.call(short_poll.clone()).await.unwrap().code == ResponseCode::PULL_NOT_FOUND.0).await;
     let newcomer = a.begin_long_poll(FIRST).await;
     let repeated = a.begin_long_poll((TOPIC, 1)).await;
     tokio::select! {
