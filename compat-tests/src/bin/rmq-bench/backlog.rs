@@ -16,28 +16,42 @@ use test_cluster::responses::number;
 use crate::frames::records;
 use crate::load::{Counters, Options};
 
+/// The kind of queues that a group has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum QueueMode {
+    Ordinary,
+    Shared,
+}
+
 /// The queue that one member reads.
 pub(crate) struct Backlog {
     broker: String,
     topic: String,
     group: String,
     queue_id: i32,
+    mode: QueueMode,
 }
 
 impl Backlog {
-    /// Creates or changes the group, and returns its queues. `attributes` has the members of a JSON object.
-    pub(crate) async fn prepare(options: &Options, group: &str, attributes: &str) -> io::Result<Vec<Backlog>> {
+    /// Creates or changes the group, and returns its queues.
+    pub(crate) async fn prepare(options: &Options, group: &str, mode: QueueMode) -> io::Result<Vec<Backlog>> {
+        let attributes = if mode == QueueMode::Shared { r#""+consume.mode":"SHARED""# } else { "" };
         let settings = requests::create_group(group, &format!(r#","attributes":{{{attributes}}}"#));
         connect(&options.broker).await?.ok(settings).await;
         let (broker, topic) = (&options.broker, &options.topic);
-        let backlog =
-            |queue_id| Backlog { broker: broker.clone(), topic: topic.clone(), group: group.to_owned(), queue_id };
+        let backlog = |queue_id| Backlog {
+            broker: broker.clone(),
+            topic: topic.clone(),
+            group: group.to_owned(),
+            queue_id,
+            mode,
+        };
         Ok((0..options.queues.cast_signed()).map(backlog).collect())
     }
 
-    /// Consumes from the group's offset on, until the queue or the time ends.
+    /// Consumes from the group's offset on, until the time ends. An ordinary queue begins again at its end, and a shared one stops.
     pub(crate) async fn consume(self, end: Instant, counters: Rc<Counters>) -> io::Result<()> {
-        let Backlog { broker, topic, group, queue_id } = &self;
+        let Backlog { broker, topic, group, queue_id, mode } = &self;
         let client = connect(broker).await?;
         let properties = json!({"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY", "PROP_CONSUMEORDERLY": "false", "messageModel": "CLUSTERING"});
         let report = json!({"properties": properties}).to_string();
@@ -56,6 +70,9 @@ impl Backlog {
                 code => return Err(io::Error::other(format!("a pull has got {code:?}: {:?}", response.remark))),
             }
             commit = std::mem::replace(&mut offset, number(&response, "nextBeginOffset"));
+            if offset >= queue_end && *mode == QueueMode::Ordinary {
+                (offset, commit) = (0, 0);
+            }
         }
         client.commit_offset(group, topic, *queue_id, offset).await;
         responder.abort();

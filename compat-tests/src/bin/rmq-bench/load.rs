@@ -16,7 +16,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::task::{JoinHandle, LocalSet};
 
-use crate::backlog::Backlog;
+use crate::backlog::{Backlog, QueueMode};
 use crate::end_to_end::end_to_end;
 use crate::figures::Usage;
 use crate::frames::{Answers, Template, records};
@@ -271,8 +271,8 @@ async fn one(options: &Options) -> std::io::Result<Map<String, Value>> {
         }
         Kind::Backlog { group, shared } => {
             let end = started + Duration::from_secs_f64(options.secs);
-            let attributes = if *shared { r#""+consume.mode":"SHARED""# } else { "" };
-            let queues = Backlog::prepare(options, group, attributes).await?;
+            let mode = if *shared { QueueMode::Shared } else { QueueMode::Ordinary };
+            let queues = Backlog::prepare(options, group, mode).await?;
             let consume = |queue: Backlog| tokio::task::spawn_local(queue.consume(end, counters.clone()));
             all(queues.into_iter().map(consume).collect()).await?;
         }
