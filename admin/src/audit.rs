@@ -54,6 +54,8 @@ pub struct Audit {
     pub(crate) conflicts: BTreeSet<String>,
     /// The lagging groups whose members could share their queues.
     pub(crate) shareable_groups: Vec<String>,
+    /// The groups with shared queues whose members have different subscriptions.
+    pub(crate) mixed_shared_groups: Vec<String>,
 }
 
 impl Audit {
@@ -99,6 +101,9 @@ impl Admin {
         let records = if is_restricted { Vec::new() } else { self.audit_records(&masters, group, &mut audit).await };
         audit.has_all_records = group.is_none() && !is_restricted && records.len() == masters.len();
         audit.disagreements = agreement::compare(&records);
+        if !is_restricted {
+            audit.mixed_shared_groups = self.mixed_shared_groups(snapshot, &masters).await;
+        }
         if snapshot.gaps.iter().all(|gap| !gap.denied || gap.what != Missing::Groups) {
             audit.shareable_groups = self.shareable_groups(snapshot, &masters).await;
             self.audit_backlogs(masters, group, &mut audit).await;

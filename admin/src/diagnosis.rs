@@ -38,7 +38,10 @@ pub fn diagnose(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
 /// As [`diagnose`], with the findings of an audit of the snapshot.
 pub fn diagnose_audited(snapshot: &Snapshot, audit: &Audit, thresholds: &Thresholds) -> Vec<Finding> {
     let mut findings = diagnose(snapshot, thresholds);
-    findings.iter_mut().for_each(|finding| audit::recommend_shared_queues(finding, audit, snapshot));
+    for finding in &mut findings {
+        audit::recommend_shared_queues(finding, audit, snapshot);
+        audit::allow_mixed_shared_group(finding, audit, snapshot, thresholds);
+    }
     findings.extend(audit::findings(audit, snapshot, thresholds));
     findings.sort_by_key(|finding| Reverse(finding.severity));
     findings

@@ -1,4 +1,4 @@
-//! Finds the lagging groups that `consume.mode=SHARED` would help.
+//! Finds the lagging groups that `consume.mode=SHARED` would help, and the groups whose members may differ because they have it.
 //!
 //! Only a member knows whether its listener is orderly, so the audit asks some.
 
@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use remoting::attributes::has_shared_queues;
 use remoting::body::heartbeat::ConsumeType;
 use tokio::time::Instant;
 
@@ -23,7 +24,21 @@ const MIN_LAG_TIME: Duration = Duration::from_secs(1);
 const LANGUAGES: [&str; 2] = ["JAVA", "GO"];
 
 impl Admin {
-    /// Returns the names of those groups.
+    /// Returns the names of the groups whose members have different subscriptions, and that share their queues on all masters.
+    pub(super) async fn mixed_shared_groups(&self, snapshot: &Snapshot, masters: &[Broker]) -> Vec<String> {
+        let mixed = Vec::from_iter(snapshot.groups.iter().filter(|group| group.mode == Mode::Pop && is_mixed(group)));
+        if mixed.is_empty() {
+            return Vec::new();
+        }
+        let tables = join_all(masters.iter().map(|master| self.group_configs(&master.address))).await;
+        let is_shared = |name: &String| {
+            let mut settings = tables.iter().flatten().filter_map(|table| table.get(name)).peekable();
+            settings.peek().is_some() && settings.all(has_shared_queues)
+        };
+        mixed.into_iter().map(|group| group.name.clone()).filter(is_shared).collect()
+    }
+
+    /// Returns the names of the lagging groups that shared queues would help.
     pub(super) async fn shareable_groups(&self, snapshot: &Snapshot, masters: &[Broker]) -> Vec<String> {
         let mut lagging = Vec::from_iter(snapshot.groups.iter().filter(|group| is_candidate(group)));
         lagging.sort_by_key(|group| Reverse(group.lag_time));
@@ -52,6 +67,11 @@ impl Admin {
         }
         Some(true)
     }
+}
+
+fn is_mixed(group: &GroupState) -> bool {
+    let mut subscriptions = group.members.iter().flatten().filter_map(|member| member.subscriptions.as_ref());
+    subscriptions.next().is_some_and(|first| subscriptions.any(|other| other != first))
 }
 
 fn is_candidate(group: &GroupState) -> bool {

@@ -80,6 +80,28 @@ pub(super) fn recommend_shared_queues(finding: &mut Finding, audit: &Audit, snap
     );
 }
 
+/// Rewrites the finding about different subscriptions for a group with shared queues, whose members may differ.
+pub(super) fn allow_mixed_shared_group(
+    finding: &mut Finding,
+    audit: &Audit,
+    snapshot: &Snapshot,
+    thresholds: &Thresholds,
+) {
+    let Subject::Group { name } = &finding.subject else { return };
+    if finding.cause != Cause::SubscriptionMismatch || !audit.mixed_shared_groups.contains(name) {
+        return;
+    }
+    if snapshot.group(name).and_then(|group| group.lag_time) < Some(thresholds.max_lag) {
+        finding.severity = Severity::Warning;
+    }
+    finding.summary =
+        "Its members have different subscriptions, so each message waits for one that wants it.".to_owned();
+    finding.advice =
+        "Shared queues allow that during a deployment. Finish it, because the group skips a tag while none of \
+                      its connected members wants it."
+            .to_owned();
+}
+
 fn about(broker: &Broker) -> Subject {
     Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }
 }

@@ -64,18 +64,41 @@ async fn doctor_recommends_shared_queues_unless_the_listener_is_orderly() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_a_member_that_holds_messages_without_progress() {
-    let cluster = start(Cluster::builder()).await;
-    send(&cluster.client(0), 0..4).await;
-    let mut hanging = Member::join("hanging", TestClient::new(cluster.addr(0))).await;
+    let cluster = start(Cluster::builder().masters(2)).await;
+    let mut connections = Vec::new();
+    for broker in cluster.all() {
+        send(&cluster.client(broker), 0..4).await;
+        connections.push(Member::join("hanging", TestClient::new(cluster.addr(broker))).await);
+    }
     eventually(async || {
-        hanging.pull(FIRST).await;
-        let found = findings(&cluster, "--quick --max-lag 1s", "stuck-queue").await;
-        found.iter().any(|finding| finding.contains("the member hanging holds 4 messages of a queue of T"))
+        for connection in &mut connections {
+            connection.pull(FIRST).await;
+        }
+        let found = findings(&cluster, "--quick --max-lag 1s", "stuck-queue").await.concat();
+        found.matches("the member hanging holds 4 messages of a queue of T").count() == 2
     })
     .await;
-    hanging.consume_all(FIRST);
-    hanging.commit(FIRST).await.unwrap();
+    for connection in &mut connections {
+        connection.consume_all(FIRST);
+        connection.commit(FIRST).await.unwrap();
+    }
     assert_eq!(findings(&cluster, "--quick --max-lag 1s", "stuck-queue").await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_only_warns_of_different_subscriptions_while_the_queues_are_shared() {
+    let cluster = start(Cluster::builder()).await;
+    let mut members = Vec::new();
+    for tags in ["x", "xy"] {
+        let member = Member::new(tags, TestClient::new(cluster.addr(0)), concurrent());
+        members.push(member.subscribed_to(&[("T", tags)]).start().await);
+    }
+    members[0].pull(FIRST).await;
+    let found = findings(&cluster, "--quick", "subscription-mismatch").await.concat();
+    assert!(found.contains(r#""warning""#) && found.contains("Shared queues allow that"), "{found}");
+    alter(&cluster.client(0), ORDINARY).await;
+    let found = findings(&cluster, "--quick", "subscription-mismatch").await.concat();
+    assert!(found.contains(r#""critical""#), "{found}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
