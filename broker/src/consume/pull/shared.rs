@@ -97,7 +97,7 @@ impl Puller {
             return self.redirect_former_member(cx, groups, pull, commit);
         }
         let language = cx.request().language;
-        let committed = groups.committed_offset(pull.queue(), pull.commit());
+        let committed = self.committed_offset(pull.queue());
         match groups.service_in_shared_group(&pull.checked.group, cx.conn(), language) {
             Some(Service::Ordinary) => {
                 groups.note_ordinary_pull(pull.queue());
@@ -129,6 +129,10 @@ impl Puller {
         }
     }
 
+    fn committed_offset(&self, queue: ConsumedQueue<'_>) -> Option<i64> {
+        self.parts.offsets.query(queue.group, queue.topic, queue.queue_id)
+    }
+
     #[cold]
     fn redirect_former_member(
         &self,
@@ -138,7 +142,7 @@ impl Puller {
         commit: &mut Option<i64>,
     ) -> Option<Outcome> {
         let queue = pull.queue();
-        let committed = groups.committed_offset(queue, pull.commit());
+        let committed = self.committed_offset(queue);
         match groups.former_members.align(cx.conn(), queue, pull.request.offset, committed) {
             Alignment::Served { min_commit } => {
                 commit.take_if(|offset| *offset < min_commit);

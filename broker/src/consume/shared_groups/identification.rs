@@ -33,7 +33,7 @@ const QUESTION_BACKOFF_DIVISOR: u32 = 16;
 /// The state of the requests for a member's report.
 #[derive(Default)]
 pub(super) struct Question {
-    latest: Option<(RunningInfoRequest, Instant)>,
+    pub(super) latest: Option<(RunningInfoRequest, Instant)>,
     /// Whether a pull has shown a queue without an offset in a client that can block.
     lacks_offsets: bool,
 }
@@ -124,12 +124,17 @@ impl SharedGroups {
         if let Some((request, _)) = question.latest.as_ref().filter(|(request, _)| request.is_open()) {
             return Ok(Some(request.clone()));
         }
-        let sign = self.consumers.chose_start_at(group).max(question.lacks_offsets.then_some(member.created_at));
-        if member.language == Language::JAVA && sign.is_some_and(|time| time.elapsed() < OFFSET_LEARNING_TIME) {
+        if self.may_block(member, group, &question) {
             return Ok(None);
         }
         drop(question);
         self.ask_now(member, group)
+    }
+
+    /// Whether a request could block the member's client, because that may have a queue without an offset.
+    pub(super) fn may_block(&self, member: &Member, group: &str, question: &Question) -> bool {
+        let sign = self.consumers.chose_start_at(group).max(question.lacks_offsets.then_some(member.created_at));
+        member.language == Language::JAVA && sign.is_some_and(|time| time.elapsed() < OFFSET_LEARNING_TIME)
     }
 
     /// As [`SharedGroups::ask`], whatever the client's offsets are.

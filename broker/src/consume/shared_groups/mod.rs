@@ -3,11 +3,12 @@
 //! A sharing member gets only its own id as the list of members, so it pulls every queue. The pop core serves those
 //! pulls (`pop::shared`). All other clients of the group get ordinary queues.
 
-mod deleted_offsets;
+mod cache_sizes;
 mod former_members;
 mod identification;
 mod member;
 mod mode;
+mod postponed_deletions;
 mod report;
 mod subscriptions;
 
@@ -24,11 +25,12 @@ use remoting::attributes::has_shared_queues;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::server::{ConnHandle, Protocol};
 
-use self::deleted_offsets::DeletedOffsets;
 pub(crate) use self::former_members::Alignment;
 use self::former_members::FormerMembers;
 pub(crate) use self::member::Member;
 use self::member::Origin;
+pub(crate) use self::postponed_deletions::DeletionScope;
+use self::postponed_deletions::PostponedDeletions;
 use self::report::ConsumerKind;
 use self::subscriptions::ReportedLists;
 use crate::access::clients::Consumers;
@@ -38,6 +40,7 @@ use crate::base::limits;
 use crate::base::message::refusal::Refusal;
 use crate::cluster::replication::Ha;
 use crate::consume::pop::Popper;
+pub(crate) use crate::consume::pop::shared::ConsumedQueue;
 use crate::consume::pop::shared::{Holding, RECONNECT_TIME, Rebalance, ReturnCause};
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::offsets::Offsets;
@@ -72,7 +75,7 @@ pub(crate) struct SharedGroups {
     consumers: Arc<Consumers>,
     ha: Arc<Ha>,
     table: RwLock<HashMap<Box<str>, GroupTable>>,
-    deleted_offsets: DeletedOffsets,
+    postponed_deletions: PostponedDeletions,
 }
 
 #[derive(Default)]
@@ -82,14 +85,6 @@ struct GroupTable {
     reported: ReportedLists,
     /// An operator has last reset the group at this time.
     reset_at: Option<Instant>,
-}
-
-/// A queue of a topic, as one group consumes it.
-#[derive(Clone, Copy)]
-pub(crate) struct ConsumedQueue<'a> {
-    pub(crate) group: &'a str,
-    pub(crate) topic: &'a str,
-    pub(crate) queue_id: i32,
 }
 
 /// How the requests of a connection are served.
@@ -109,7 +104,7 @@ impl SharedGroups {
     pub(crate) fn new(parts: SharedGroupsParts) -> SharedGroups {
         let SharedGroupsParts { identity, config, topics, static_topics, groups, offsets, consumers, ha, popper } =
             parts;
-        let (former_members, unconfirmed_until, table, deleted_offsets) = Default::default();
+        let (former_members, unconfirmed_until, table, postponed_deletions) = Default::default();
         SharedGroups {
             popper,
             former_members,
@@ -123,7 +118,7 @@ impl SharedGroups {
             consumers,
             ha,
             table,
-            deleted_offsets,
+            postponed_deletions,
         }
     }
 
@@ -183,7 +178,7 @@ impl SharedGroups {
     /// Applies the commit of a sharing member.
     pub(crate) fn commit(&self, member: &Arc<Member>, queue: ConsumedQueue<'_>, offset: i64) -> Result<(), Refusal> {
         let main = self.main_of(queue.group, member);
-        main.as_ref().unwrap_or(member).queues.commit(&self.popper, queue.group, queue.topic, queue.queue_id, offset)
+        main.as_ref().unwrap_or(member).queues.commit(&self.popper, queue, offset)
     }
 
     /// Whether the commit of an [unverified](Service::Unverified) member may become the group's offset.
@@ -220,12 +215,12 @@ impl SharedGroups {
         if let Some(member) = self.find(group, conn) {
             member.note_unregistered();
         }
+        self.postponed_deletions.note_unregistered(group, conn);
     }
 
     /// Returns the messages of members that have left or are stuck at `now`.
     pub(crate) fn expire(self: &Arc<Self>, now: Instant) {
         self.former_members.expire(now);
-        self.deleted_offsets.expire(now);
         let mut all = Vec::new();
         for (name, table) in &mut *self.table.write() {
             table.reported.expire(now);
@@ -249,6 +244,7 @@ impl SharedGroups {
             return member.queues.close(&self.popper, ReturnCause::Other);
         }
         self.ask_again(member, group.name());
+        self.ask_for_cache_sizes(member, group.name());
         // The application knows best how long its messages take.
         let of_client = member.report.get().and_then(|report| report.consume_timeout).unwrap_or_default();
         let of_group = Duration::from_secs(60 * u64::from(group.consume_timeout_minute.max(1).unsigned_abs()));

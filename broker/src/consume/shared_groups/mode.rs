@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use remoting::ResponseCode;
 use remoting::attributes::{CONSUME_MODE, SHARED};
+use remoting::body::subscription_group::SubscriptionGroupConfig;
 use store::lmq::is_lmq;
 
 use super::former_members::FormerClient;
@@ -15,8 +16,54 @@ use crate::base::message::refusal::Refusal;
 use crate::consume::pop::shared::{RECONNECT_TIME, ReturnCause, SharingEnd};
 
 impl SharedGroups {
+    /// Stores the settings of groups through `update`, and begins or ends their sharing. It stores none if a group cannot change
+    /// its mode.
+    pub(crate) fn update_groups<T>(
+        &self,
+        requested: Vec<SubscriptionGroupConfig>,
+        update: impl FnOnce(Vec<SubscriptionGroupConfig>) -> T,
+    ) -> Result<T, Refusal> {
+        let mut ending = Vec::new();
+        for group in &requested {
+            let mode = group.attributes.iter().flatten().find(|(key, _)| key.get(1..) == Some(CONSUME_MODE));
+            let Some((key, value)) = mode else { continue };
+            if key.starts_with('+') && value == SHARED {
+                self.check_start_of_sharing(group.name())?;
+            } else if self.is_shared(group.name()) {
+                self.check_end_of_sharing(group.name())?;
+                ending.push(group.name());
+            }
+        }
+        for group in ending {
+            self.prepare_end_of_sharing(group);
+        }
+        let before = Vec::from_iter(requested.iter().map(|it| (it.name().to_owned(), self.is_shared(it.name()))));
+        let result = update(requested);
+        for (group, was_shared) in before {
+            match (was_shared, self.is_shared(&group)) {
+                (false, true) => self.begin_sharing(&group),
+                (true, false) => self.end_sharing(&group, SharingEnd::AttributeRemoved),
+                _ => {}
+            }
+        }
+        Ok(result)
+    }
+
+    /// Removes the settings of a group through `remove`, and ends its sharing.
+    pub(super) fn remove_settings<T>(&self, group: &str, remove: impl FnOnce() -> T) -> T {
+        if !self.is_shared(group) {
+            return remove();
+        }
+        self.prepare_end_of_sharing(group);
+        let result = remove();
+        if !self.is_shared(group) {
+            self.end_sharing(group, SharingEnd::GroupDeleted);
+        }
+        result
+    }
+
     /// Checks that a group may share its queues. It knows only the topics of connected members.
-    pub(crate) fn check_start_of_sharing(&self, group: &str) -> Result<(), Refusal> {
+    fn check_start_of_sharing(&self, group: &str) -> Result<(), Refusal> {
         if !self.popper.can_redeliver() {
             let remark = format!("{CONSUME_MODE}={SHARED} needs timerWheelEnable=true on this broker");
             return Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark));
@@ -38,7 +85,7 @@ impl SharedGroups {
 
     /// Checks that a group may stop sharing its queues. After a loss of the log's end, only a shared pull returns the
     /// messages below its member's offset to the group. An ordinary commit would skip them.
-    pub(crate) fn check_end_of_sharing(&self, group: &str) -> Result<(), Refusal> {
+    fn check_end_of_sharing(&self, group: &str) -> Result<(), Refusal> {
         let Some(time) = self.offsets.longest_shared_recovery_time(group) else { return Ok(()) };
         let remark = format!(
             "the group {group} must keep {CONSUME_MODE}={SHARED} until its members have reconnected, because this broker may \
@@ -49,7 +96,7 @@ impl SharedGroups {
     }
 
     /// Makes the members of a group rebalance, after it has got the attribute.
-    pub(crate) fn begin_sharing(&self, group: &str) {
+    fn begin_sharing(&self, group: &str) {
         let unsettled = self.former_members.note_sharing(group);
         for member in self.consumers.membership(group).into_iter().flat_map(|membership| membership.members) {
             let (conn, language) = (&member.client.conn, member.client.language);
@@ -66,13 +113,13 @@ impl SharedGroups {
 
     /// Makes the members of a group former ones, before it loses the attribute. Otherwise their commits would become the group's
     /// offsets while the table of groups is being saved.
-    pub(crate) fn prepare_end_of_sharing(&self, group: &str) {
+    fn prepare_end_of_sharing(&self, group: &str) {
         let members = self.table.read().get(group).map(|table| table.members.clone()).unwrap_or_default();
         self.add_former_members(group, &members);
     }
 
     /// Hands the messages and the members of a group over to ordinary queues, after it has lost the attribute.
-    pub(crate) fn end_sharing(&self, group: &str, end: SharingEnd) {
+    fn end_sharing(&self, group: &str, end: SharingEnd) {
         let members = self.table.write().remove(group).unwrap_or_default().members;
         self.add_former_members(group, &members);
         for member in members.values() {

@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use remoting::ResponseCode;
 use test_cluster::requests::create_group;
 use test_cluster::{Cluster, TestClient};
 use test_support::{eventually, eventually_within};
 
 use super::member::{FIRST, GROUP, Member, RETRIES, RETRY_TOPIC, TOPIC, concurrent};
-use super::{bodies, consume_until, join, send, start, two_members_with_messages};
+use super::{alter, bodies, consume_rest, consume_until, join, send, start, two_members_with_messages};
 
 const DEAD_LETTERS: &str = "%DLQ%G";
 /// The group's timeout has certainly passed after this time.
@@ -133,4 +134,39 @@ async fn a_member_that_hangs_in_an_idle_queue_gets_the_messages_of_a_dead_one() 
     let (_cluster, dead, mut hanging) = two_members_with_messages().await;
     drop(dead);
     eventually(async || hanging.pull(FIRST).await == bodies(0..4)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_member_gets_as_many_messages_behind_a_hanging_one_as_it_has_finished() {
+    let cluster = start(Cluster::builder()).await;
+    let master = cluster.client(0);
+    alter(&master, r#""+consume.inflight":"4""#).await;
+    send(&master, 0..12).await;
+    let mut a = join(&cluster, "a").await;
+    assert_eq!(a.pull(FIRST).await, bodies(0..4));
+    for _ in 0..2 {
+        a.consume(FIRST, 1);
+    }
+    a.update_report();
+    eventually(async || a.pull(FIRST).await.len() > 2).await;
+    assert_eq!(a.pull(FIRST).await, ["m000", "m003", "m004", "m005"]);
+    a.consume_all(FIRST);
+    assert_eq!(consume_rest(&master, &mut a, FIRST).await, bodies(6..12));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn doctor_names_a_hanging_member_right_after_its_timeout() {
+    let (cluster, master) = start_with_retries(16).await;
+    send(&master, 0..4).await;
+    let mut a = join(&cluster, "a").await;
+    eventually_within(2 * PAST_TIMEOUT, async || {
+        a.heartbeat().await.unwrap();
+        tokio::time::sleep(POLL_INTERVAL).await;
+        a.try_pull(FIRST).await.unwrap() == ResponseCode::PULL_OFFSET_MOVED
+    })
+    .await;
+    eventually(async || !a.pull(FIRST).await.is_empty()).await;
+    let report = cluster.mqadmin().run("doctor --quick --max-lag 50s").await.stdout;
+    assert!(report.contains("the member a holds"), "{report}");
 }

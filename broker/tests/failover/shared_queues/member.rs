@@ -102,11 +102,24 @@ impl Member {
         if self.responder.is_none() {
             // This call opens the connection that the responder reads.
             self.client.try_call(requests::request(RequestCode::UNREGISTER_CLIENT, &[("clientID", "none")])).await?;
-            let body = json!({"properties": self.report, "subscriptionSet": self.subscription_set()}).to_string();
-            self.responder =
-                Some(tokio::spawn(self.client.respond_to_all(RequestCode::GET_CONSUMER_RUNNING_INFO, body)));
+            self.update_report();
         }
         self.client.try_call(Command { language: self.language, ..request }).await
+    }
+
+    /// From now on, its responses to the broker's questions have the present sizes of its caches.
+    pub fn update_report(&mut self) {
+        let queues = self.caches.iter().map(|((topic, id), cache)| {
+            let key = json!({"brokerName": requests::BROKER_NAME, "queueId": id, "topic": topic});
+            format!("{key}:{}", json!({"cachedMsgCount": cache.messages.len()}))
+        });
+        let (queues, properties, subscriptions) =
+            (Vec::from_iter(queues).join(","), &self.report, self.subscription_set());
+        let body = format!(r#"{{"mqTable":{{{queues}}},"properties":{properties},"subscriptionSet":{subscriptions}}}"#);
+        let responder = tokio::spawn(self.client.respond_to_all(RequestCode::GET_CONSUMER_RUNNING_INFO, body));
+        if let Some(previous) = self.responder.replace(responder) {
+            previous.abort();
+        }
     }
 
     pub async fn members(&mut self) -> Vec<String> {

@@ -66,14 +66,41 @@ async fn returned_messages_survive_the_deletion_of_their_group_without_its_offse
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_member_skips_nothing_after_its_group_was_deleted_with_its_offsets() {
-    for attributes in [SHARED, ""] {
-        let (cluster, a, mut b) = two_members_with_messages().await;
-        let master = cluster.client(0);
+    for (attributes, restarts) in [(SHARED, false), ("", false), (SHARED, true), ("", true)] {
+        let (mut cluster, a, mut b) = two_members_with_messages().await;
         b.consume_all(FIRST);
-        master.ok(requests::set(requests::delete_group(GROUP), "cleanOffset", true)).await;
+        cluster.mqadmin().ok(&format!("deleteSubGroup -c {} -g G -r true", test_cluster::CLUSTER_NAME)).await;
         drop(a);
-        alter(&master, attributes).await;
-        assert_eq!(consume_until(&mut b, &[FIRST], &bodies(0..4)).await[..4], bodies(0..4));
+        if restarts {
+            cluster.broker(0).restart().await;
+            b.reconnect(TestClient::new(cluster.addr(0)));
+        }
+        alter(&cluster.client(0), attributes).await;
+        b.heartbeat().await.unwrap();
+        assert_eq!(consume_until(&mut b, &[FIRST, RETRIES], &bodies(0..4)).await[..4], bodies(0..4));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_offsets_of_a_deleted_group_are_deleted_when_its_members_have_stopped() {
+    for is_created_at_once in [false, true] {
+        let (cluster, mut a, mut b) = two_members_with_messages().await;
+        let master = cluster.client(0);
+        let has_offsets = async || {
+            let all = master.ok(requests::request(RequestCode::GET_ALL_CONSUMER_OFFSET, &[])).await;
+            String::from_utf8_lossy(&all.body).contains("T@G")
+        };
+        master.ok(requests::set(requests::delete_group(GROUP), "cleanOffset", true)).await;
+        a.unregister().await;
+        assert!(has_offsets().await);
+        b.unregister().await;
+        if !is_created_at_once {
+            eventually(async || !has_offsets().await).await;
+        }
+        alter(&master, SHARED).await;
+        assert!(!has_offsets().await);
+        let mut next = join(&cluster, "next").await;
+        assert_eq!(consume_rest(&master, &mut next, FIRST).await, bodies(0..8));
     }
 }
 

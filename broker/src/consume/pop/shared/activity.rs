@@ -20,6 +20,8 @@ pub(super) struct Activity {
     pub(super) newest_acked: Option<Instant>,
     /// Whether a message has timed out since the last acknowledgement. All threads of the listener may hang then.
     pub(super) is_stuck: bool,
+    /// A hanging message has blocked a pull since the last check. The member got its last message of that queue at this time.
+    pub(super) blocked_since: Option<Instant>,
     suspects_from: Instant,
     /// The slot of the latest suspect, which has the time at which it expires.
     suspect: Weak<Instant>,
@@ -38,6 +40,7 @@ impl Default for Activity {
             last_ack: now,
             newest_acked: None,
             is_stuck: false,
+            blocked_since: None,
             suspects_from: now + MAX_SUSPECT_DELAY.mul_f64(share),
             suspect: Weak::new(),
         }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::ConsumedQueue;
 use super::activity::Activity;
 use super::member_queue::{Holding, MemberQueue, ReturnCause, Status, Usage};
 use crate::base::message::refusal::Refusal;
@@ -28,16 +29,8 @@ pub(crate) enum Rebalance {
 
 impl MemberQueues {
     /// Applies a commit. It has no effect on a queue that the member has not pulled.
-    pub(crate) fn commit(
-        &self,
-        popper: &Popper,
-        group: &str,
-        topic: &str,
-        id: i32,
-        offset: i64,
-    ) -> Result<(), Refusal> {
-        let queue = popper.topics.find_queue(topic, group, id);
-        let member = queue.and_then(|(_, queue)| self.queues.lock().get(&key(&queue)).cloned());
+    pub(crate) fn commit(&self, popper: &Popper, queue: ConsumedQueue<'_>, offset: i64) -> Result<(), Refusal> {
+        let member = self.find(popper, queue);
         if !popper.is_master() {
             return Err(not_master());
         }
@@ -45,6 +38,19 @@ impl MemberQueues {
             member.commit(popper, offset);
         }
         Ok(())
+    }
+
+    /// Returns when the member last got a message of a queue in which a hanging message blocks it. Each blocked pull sets this
+    /// time again.
+    pub(crate) fn take_blockage(&self) -> Option<Instant> {
+        self.activity.lock().blocked_since.take()
+    }
+
+    /// Notes how many messages of a queue the client still had when it was asked.
+    pub(crate) fn note_cache_size(&self, popper: &Popper, queue: ConsumedQueue<'_>, size: usize, asked_at: Instant) {
+        if let Some(member) = self.find(popper, queue) {
+            member.state.lock().note_cache_size(size, asked_at);
+        }
     }
 
     /// Returns the messages whose time is over at `now`, and forgets the queues that the member has abandoned. In each queue with
@@ -89,6 +95,11 @@ impl MemberQueues {
         let created = Arc::new(MemberQueue::new(queue, self.activity.clone())?);
         all.insert(key(&created.queue), created.clone());
         Ok(created)
+    }
+
+    fn find(&self, popper: &Popper, queue: ConsumedQueue<'_>) -> Option<Arc<MemberQueue>> {
+        let (_, queue) = popper.topics.find_queue(queue.topic, queue.group, queue.queue_id)?;
+        self.queues.lock().get(&key(&queue)).cloned()
     }
 
     fn all(&self) -> Vec<Arc<MemberQueue>> {

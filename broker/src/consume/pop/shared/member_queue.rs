@@ -63,6 +63,10 @@ pub(super) struct MemberState {
     pub(super) last_progress: Instant,
     /// The first message was found to be overtaken at this time.
     overtaken_at: Option<Instant>,
+    /// The client has reported that so many of the held messages have left its cache.
+    finished: usize,
+    /// The member had been stalled since this time when its messages timed out, and it has not recovered.
+    stalled_since: Option<Instant>,
     /// The client was told to restart the queue at this time, and has not pulled since.
     restarted_at: Option<Instant>,
     pub(super) status: Status,
@@ -135,6 +139,8 @@ impl MemberQueue {
             last_request: now,
             last_progress: now,
             overtaken_at: None,
+            finished: 0,
+            stalled_since: None,
             restarted_at: None,
             status: Status::Active,
             memory: MEMORY.try_reserve(FIXED_BYTES, Priority::Normal)?,
@@ -182,7 +188,8 @@ impl MemberQueue {
         self.change(popper, |locked| {
             let messages = Some(locked.member.held.len()).filter(|messages| *messages > 0)?;
             let topic = self.queue.queue.topic().to_owned();
-            Some(Holding { topic, messages, stalled_for: locked.member.last_progress.elapsed() })
+            let stalled_since = locked.member.stalled_since.unwrap_or(locked.member.last_progress);
+            Some(Holding { topic, messages, stalled_for: stalled_since.elapsed() })
         })
     }
 
@@ -255,8 +262,15 @@ impl MemberState {
         self.restarted_at = Some(Instant::now());
     }
 
+    /// Notes the size that the client's cache had after `asked_at`.
+    pub(super) fn note_cache_size(&mut self, size: usize, asked_at: Instant) {
+        if self.last_progress < asked_at {
+            self.finished = self.held.partition_point(|held| held.delivered_at < asked_at).saturating_sub(size);
+        }
+    }
+
     fn note_progress(&mut self, now: Instant) {
-        (self.last_progress, self.overtaken_at) = (now, None);
+        (self.last_progress, self.overtaken_at, self.finished) = (now, None, 0);
     }
 
     fn forget_client(&mut self, status: Status) {
@@ -285,6 +299,9 @@ impl Locked<'_> {
         if previous_cursor.is_none() && commit.is_some_and(|commit| commit < offset) {
             self.member.old_messages = Some((offset, now));
         }
+        if previous_cursor.is_some() && self.member.held.is_empty() {
+            self.member.stalled_since = None;
+        }
         if Some(offset) > previous_cursor || commit > Some(offset) {
             return self.return_from(0, ReturnCause::Other);
         }
@@ -298,19 +315,21 @@ impl Locked<'_> {
     /// Returns how many more messages the member may get.
     ///
     /// The messages behind a hanging one stay unacknowledged. If no other member waits for the queue, those that the listener has
-    /// begun do not count. Otherwise the queue would stop, although the member has free threads.
+    /// begun or finished do not count. Otherwise the queue would stop, although the member has free threads.
     pub(super) fn room(&self, limit: usize, has_waiting_members: impl FnOnce() -> bool) -> usize {
-        let held = &self.member.held;
-        if held.len() < limit
-            || self.member.overtaken_at.is_none()
-            || self.member.last_progress.elapsed() < MIN_HANG_TIME
-            || has_waiting_members()
-        {
+        let MemberState { held, finished, overtaken_at, last_progress, .. } = &*self.member;
+        let max_room = MAX_MESSAGES_BEHIND_HANG.saturating_sub(held.len());
+        if held.len() < limit || max_room == 0 || last_progress.elapsed() < MIN_HANG_TIME || has_waiting_members() {
             return limit.saturating_sub(held.len());
         }
-        let newest_acked = self.owner.activity.lock().newest_acked;
+        let mut activity = self.owner.activity.lock();
+        let newest_acked = overtaken_at.and(activity.newest_acked);
         let begun = held.partition_point(|held| Some(held.delivered_at) < newest_acked);
-        limit.saturating_sub(held.len() - begun).min(MAX_MESSAGES_BEHIND_HANG.saturating_sub(held.len()))
+        let room = (limit + begun.max(*finished)).saturating_sub(held.len()).min(limit).min(max_room);
+        if room == 0 {
+            activity.blocked_since = activity.blocked_since.max(held.last().map(|held| held.delivered_at));
+        }
+        room
     }
 
     /// Returns all messages, and forgets what the client knows.
@@ -331,6 +350,7 @@ impl Locked<'_> {
     /// Returns all messages. The first one has failed, unless the listener may never have seen it.
     fn time_out(&mut self) {
         let was_stuck = std::mem::replace(&mut self.owner.activity.lock().is_stuck, true);
+        self.member.stalled_since.get_or_insert(self.member.last_progress);
         let failure = match self.member.overtaken_at {
             // Any of the messages may block the commit.
             _ if self.member.held.iter().any(HeldMessage::is_below_pull) => None,
@@ -353,6 +373,7 @@ impl Locked<'_> {
         self.member.held.drain(..count);
         let now = Instant::now();
         self.member.note_progress(now);
+        self.member.stalled_since = None;
         self.owner.activity.lock().note_ack(newest, now);
     }
 

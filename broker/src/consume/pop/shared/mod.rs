@@ -58,6 +58,14 @@ const MIN_LONG_POLL: Duration = Duration::from_millis(100);
 /// All members of a group have reconnected within this time after a restart or a failover. Clients refresh routes every 30 s.
 pub(crate) const RECONNECT_TIME: Duration = Duration::from_secs(35);
 
+/// A queue of a topic, as one group consumes it.
+#[derive(Clone, Copy)]
+pub(crate) struct ConsumedQueue<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) topic: &'a str,
+    pub(crate) queue_id: i32,
+}
+
 /// A pull that has passed the checks of ordinary pulls.
 pub(crate) struct SharedPull<'a> {
     pub(crate) topic: &'a Topic,

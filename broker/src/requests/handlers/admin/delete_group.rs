@@ -8,8 +8,7 @@ use remoting::{Reply, Request, RequestCode, ResponseCode};
 use serde::Deserialize;
 
 use crate::base::limits::decode_body;
-use crate::consume::pop::shared::SharingEnd;
-use crate::consume::shared_groups::SharedGroups;
+use crate::consume::shared_groups::{DeletionScope, SharedGroups};
 use crate::requests::handlers::access::{Access, Action, Names, Unreadable};
 use crate::requests::handlers::answers::bad_body;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
@@ -87,22 +86,13 @@ impl DeleteGroup {
     }
 
     fn delete(&self, cx: &Cx<'_>, list: &GroupList) -> Reply {
+        let requested = if list.clean_offset { DeletionScope::SettingsAndOffsets } else { DeletionScope::Settings };
         for group in &list.group_name_list {
             tracing::info!(group, peer = %cx.conn().client(), "an administrator deletes a consumer group");
-            let was_shared = self.shared_groups.is_shared(group);
-            if was_shared {
-                self.shared_groups.prepare_end_of_sharing(group);
-            }
-            if was_shared && list.clean_offset {
-                self.shared_groups.remember_offsets(group);
-            }
-            let deleted = match list.clean_offset {
-                true => self.deleter.delete_group(group),
-                false => self.deleter.delete_group_settings(group),
-            };
-            if was_shared && !self.shared_groups.is_shared(group) {
-                self.shared_groups.end_sharing(group, SharingEnd::GroupDeleted);
-            }
+            let deleted = self.shared_groups.delete_group(group, requested, |scope| match scope {
+                DeletionScope::SettingsAndOffsets => self.deleter.delete_group(group),
+                DeletionScope::Settings => self.deleter.delete_group_settings(group),
+            });
             if let Err(error) = deleted {
                 return Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string());
             }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use remoting::attributes::{CONSUME_MODE, SHARED, has_shared_queues};
 use remoting::body::fastjson;
 use remoting::body::subscription_group::{SubscriptionGroupConfig, SubscriptionGroupList};
 use remoting::header::Empty;
@@ -10,13 +9,13 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
 use crate::base::names;
-use crate::consume::pop::shared::SharingEnd;
 use crate::consume::shared_groups::SharedGroups;
-use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::queue_limit;
 use crate::requests::handlers::access::{Access, Action, Names, Unreadable};
 use crate::requests::handlers::answers::bad_body;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
+use crate::roles::deletion::Deleter;
+use crate::wiring::parts::Parts;
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
@@ -24,9 +23,7 @@ pub(super) const ROUTE: Route = Route {
     replica: OnReplica::Forward,
     commit: Commit::Wait,
     access: &[Access::Group(Names::Read(group), &[Action::Create])],
-    create: |parts| {
-        Arc::new(UpdateGroup { groups: parts.groups.clone(), shared_groups: parts.shared_groups().clone() })
-    },
+    create: |parts| Arc::new(UpdateGroup::new(parts)),
 };
 
 pub(super) const LIST: Route = Route {
@@ -35,9 +32,7 @@ pub(super) const LIST: Route = Route {
     replica: OnReplica::Forward,
     commit: Commit::Wait,
     access: &[Access::Group(Names::Read(groups), &[Action::Create])],
-    create: |parts| {
-        Arc::new(UpdateGroupList { groups: parts.groups.clone(), shared_groups: parts.shared_groups().clone() })
-    },
+    create: |parts| Arc::new(UpdateGroupList(UpdateGroup::new(parts))),
 };
 
 fn group(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
@@ -52,22 +47,19 @@ fn groups(request: &Request<'_>) -> Result<Vec<String>, Unreadable> {
 
 /// Sets one group.
 struct UpdateGroup {
-    groups: Arc<Groups>,
+    deleter: Deleter,
     shared_groups: Arc<SharedGroups>,
 }
 
 /// Sets several groups, all or none.
-struct UpdateGroupList {
-    groups: Arc<Groups>,
-    shared_groups: Arc<SharedGroups>,
-}
+struct UpdateGroupList(UpdateGroup);
 
 impl Handler for UpdateGroup {
     type Request<'a> = Empty;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         match fastjson::from_slice::<Option<SubscriptionGroupConfig>>(cx.body()) {
-            Ok(group) => set(&self.groups, &self.shared_groups, group.into_iter().collect()).into(),
+            Ok(group) => self.set(group.into_iter().collect()).into(),
             Err(error) => bad_body(&error).into(),
         }
     }
@@ -78,47 +70,32 @@ impl Handler for UpdateGroupList {
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
         match fastjson::from_slice::<SubscriptionGroupList>(cx.body()) {
-            Ok(list) => set(&self.groups, &self.shared_groups, list.group_config_list).into(),
+            Ok(list) => self.0.set(list.group_config_list).into(),
             Err(error) => bad_body(&error).into(),
         }
     }
 }
 
-fn set(groups: &Groups, shared_groups: &SharedGroups, requested: Vec<SubscriptionGroupConfig>) -> Reply {
-    let is_shared = |name: &str| groups.get(name).is_some_and(|group| has_shared_queues(&group));
-    for group in &requested {
-        if let Err(error) = names::check_group(group.name()) {
-            return Reply::error(ResponseCode::INVALID_PARAMETER, error.to_string());
-        }
-        if let Err(error) = queue_limit::check(group.retry_queue_nums) {
-            return Reply::error(ResponseCode::INVALID_PARAMETER, error.to_string());
-        }
-        let mode = group.attributes.iter().flatten().find(|(key, _)| key.get(1..) == Some(CONSUME_MODE));
-        let Some((key, value)) = mode else { continue };
-        if key.starts_with('+') && value == SHARED {
-            if let Err(refusal) = shared_groups.check_start_of_sharing(group.name()) {
-                return refusal.into();
-            }
-        } else if is_shared(group.name()) {
-            if let Err(refusal) = shared_groups.check_end_of_sharing(group.name()) {
-                return refusal.into();
-            }
-            shared_groups.prepare_end_of_sharing(group.name());
-        }
+impl UpdateGroup {
+    fn new(parts: &Parts) -> UpdateGroup {
+        UpdateGroup { deleter: parts.deleter(), shared_groups: parts.shared_groups().clone() }
     }
-    let before: Vec<_> = requested.iter().map(|group| (group.name().to_owned(), is_shared(group.name()))).collect();
-    match groups.update(requested) {
-        Ok(()) => {
-            for (name, was_shared) in &before {
-                match (*was_shared, is_shared(name)) {
-                    (false, true) => shared_groups.begin_sharing(name),
-                    (true, false) => shared_groups.end_sharing(name, SharingEnd::AttributeRemoved),
-                    _ => {}
-                }
+
+    fn set(&self, requested: Vec<SubscriptionGroupConfig>) -> Reply {
+        for group in &requested {
+            if let Err(error) = names::check_group(group.name()) {
+                return Reply::error(ResponseCode::INVALID_PARAMETER, error.to_string());
             }
-            Reply::ok()
+            if let Err(error) = queue_limit::check(group.retry_queue_nums) {
+                return Reply::error(ResponseCode::INVALID_PARAMETER, error.to_string());
+            }
         }
-        // Java answers with an exception here, unlike for topics.
-        Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, format!("java.lang.RuntimeException: {error}")),
+        self.deleter.finish_group_deletions(&self.shared_groups);
+        match self.shared_groups.update_groups(requested, |groups| self.deleter.groups.update(groups)) {
+            Ok(Ok(())) => Reply::ok(),
+            // Java answers with an exception here, unlike for topics.
+            Ok(Err(error)) => Reply::error(ResponseCode::SYSTEM_ERROR, format!("java.lang.RuntimeException: {error}")),
+            Err(refusal) => refusal.into(),
+        }
     }
 }

@@ -18,8 +18,6 @@ pub const MAX_RECONSUME_TIMES: u32 = 2;
 pub const MAX_REPLAYED_HISTORY: usize = 300;
 /// The broker may still apply the filter of a member for so long after its end.
 const FILTER_LIFETIME: Duration = Duration::from_secs(5);
-/// Deleted offsets are only in the memory of the master, until running members pull again within this time.
-const OFFSET_RESTORE_TIME: Duration = Duration::from_secs(10);
 const MIN_CONSUME_TIMEOUT: Duration = Duration::from_secs(60);
 /// The commit log records within this time that a skip has dropped the messages in flight.
 const SKIP_RECORDING_TIME: Duration = Duration::from_secs(5);
@@ -137,7 +135,6 @@ pub struct Ledger {
     /// It grows whenever a connection may break.
     connection_epoch: u64,
     has_crashed: bool,
-    offsets_deleted_at: Option<Instant>,
     /// A running member keeps its offset in a deleted retry topic, and so it may skip later retries.
     has_lost_retries: bool,
     replayed_history: [usize; 2],
@@ -172,7 +169,6 @@ impl Ledger {
             is_in_fault: false,
             connection_epoch: 0,
             has_crashed: false,
-            offsets_deleted_at: None,
             has_lost_retries: false,
             replayed_history: [0; 2],
             hanging_ends: CancellationToken::new(),
@@ -265,7 +261,6 @@ impl Ledger {
 
     /// The groups lose their offsets.
     pub fn delete_offsets(&mut self) {
-        self.offsets_deleted_at = Some(Instant::now());
         self.forget_history();
         // The deletion of an ordinary group also drops what it has not taken over from its shared queues.
         for message in self.messages.iter_mut().filter(|it| !self.has_attribute && it.removed_at.is_some()) {
@@ -289,11 +284,6 @@ impl Ledger {
         if matches!(fault, ServerFault::KillMaster | ServerFault::FailOver(_)) {
             for message in &mut self.messages {
                 message.skipped_at.take_if(|time| time.elapsed() < SKIP_RECORDING_TIME);
-            }
-        }
-        if self.offsets_deleted_at.is_some_and(|time| time.elapsed() < OFFSET_RESTORE_TIME) {
-            for message in &mut self.messages {
-                message.progress[Side::Shared as usize].claim = Claim::None;
             }
         }
         for member in 0..self.members.len() {

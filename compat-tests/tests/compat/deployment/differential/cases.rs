@@ -77,7 +77,14 @@ fn losses() -> Vec<Plan> {
 fn stalls() -> Vec<Plan> {
     let pair = Settings { layout: Layout::MasterAndSlave, ..TWO_QUEUES };
     let lagging = MemberSpec { listener: Listener::SLOW, options: &["cache=16"], ..OLD };
+    let hangs_alone = |name, spec| {
+        let member = MemberSpec { listener: Listener::HangsOnce, ..spec };
+        case(name, ONE_QUEUE, &[&[Share, orders(100), Start(member), StartTraffic, wait(3), ExpectProgress]])
+    };
     vec![
+        hangs_alone("hangs-alone-5.5", NEW),
+        hangs_alone("hangs-alone-4.9", OLD),
+        hangs_alone("hangs-alone-go", GO),
         case(
             "reads-from-slave",
             Settings { is_cold: true, ..pair },
