@@ -44,11 +44,15 @@ pub struct Properties {
 
 impl Default for Properties {
     fn default() -> Properties {
-        Properties { bytes: Vec::new(), values: [(0, 0); Known::COUNT] }
+        Properties::with_capacity(0)
     }
 }
 
 impl Properties {
+    pub(crate) fn with_capacity(bytes: usize) -> Properties {
+        Properties { bytes: Vec::with_capacity(bytes), values: [(0, 0); Known::COUNT] }
+    }
+
     /// Replaces the content by the string that `fill` appends, in the stored form: each entry is `name 0x01 value 0x02`
     /// with a name and a value, of entries with the same name only the last value stays, and the entries in `without`
     /// are dropped.

@@ -18,6 +18,7 @@ use super::isolation::{Isolation, RetryLimit, reconsume_times};
 use super::order::{self, Attempt, Place};
 use super::popped::MAX_RESPONSE_BYTES;
 use super::ready::{MAX_VISITED_QUEUES, is_wide, queue_count};
+use super::record::CheckPoint;
 use super::request::Fetch;
 use super::{
     ALL_QUEUES, Event, GroupQueue, InitialPosition, MEMORY, ORDERED, Popped, Popper, QueueState, ScanOptions,
@@ -388,6 +389,7 @@ impl<'a> Scan<'a> {
     #[inline]
     fn read(&mut self, source: Source<'_>, request: &ReadRequest) -> Result<(), ReadError> {
         let (group, queue, filter) = (&source.queue.group, &source.queue.queue, &self.fetch.filter);
+        self.read.records.reserve(self.max_messages.min(CheckPoint::MOST));
         let read = match BatchFilter::of(filter).filter(|_| queue.is_batch() || source.kind.is_retry()) {
             Some(filter) => {
                 self.popper.read(group, queue, request, &filter, &mut self.read).map(|()| filter.trim(&mut self.read))

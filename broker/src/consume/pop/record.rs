@@ -18,10 +18,10 @@
 //! a check point whose messages were delivered again.
 
 use std::borrow::Cow;
-use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
+use self::KeyPart::{Number, Text};
 use super::order::Place;
 
 /// The tag of check points.
@@ -39,6 +39,9 @@ pub(super) const CONFIRMATION: &str = "confirm";
 
 /// The tag of the journal of ordered batches.
 pub(super) const ORDER: &str = "order";
+
+/// A time in milliseconds has so many digits.
+const USUAL_NUMBER_LENGTH: usize = 13;
 
 /// The longest invisible time that the broker keeps (ms): ten years. Clients may send any number.
 const LONGEST: i64 = 10 * 365 * 24 * 3600 * 1000;
@@ -179,13 +182,14 @@ impl CheckPoint<'_> {
     pub fn unique_key(&self) -> String {
         let CheckPoint { topic, queue_id, start, group, pop_time, .. } = self;
         let broker = self.broker.as_deref().unwrap_or("null");
-        format!("{topic}@{queue_id}@{start}@{group}@{pop_time}@{broker}@{CHECK_POINT}")
+        let [queue_id, start, pop_time] = [i64::from(*queue_id), *start, *pop_time].map(Number);
+        key(&[Text(topic), queue_id, start, Text(group), pop_time, Text(broker), Text(CHECK_POINT)])
     }
 
     /// Identifies the check point for its acknowledgements. `own` is the name of this broker.
     pub fn key(&self, own: &str) -> String {
         let broker = self.broker.as_deref().unwrap_or(own);
-        key(&self.topic, &self.group, broker, [i64::from(self.queue_id), self.start, self.pop_time])
+        checkpoint_key(&self.topic, &self.group, broker, [i64::from(self.queue_id), self.start, self.pop_time])
     }
 }
 
@@ -199,21 +203,41 @@ impl Ack<'_> {
     pub fn unique_key(&self) -> String {
         let Ack { topic, queue_id, offset, group, pop_time, .. } = self;
         let broker = self.broker.as_deref().unwrap_or("null");
-        format!("{topic}@{queue_id}@{offset}@{group}@{pop_time}@{broker}@{ACK}")
+        let [queue_id, offset, pop_time] = [i64::from(*queue_id), *offset, *pop_time].map(Number);
+        key(&[Text(topic), queue_id, offset, Text(group), pop_time, Text(broker), Text(ACK)])
     }
 
     /// See [`CheckPoint::key`].
     pub fn key(&self, own: &str) -> String {
         let broker = self.broker.as_deref().filter(|name| !name.trim().is_empty()).unwrap_or(own);
-        key(&self.topic, &self.group, broker, [i64::from(self.queue_id), self.start, self.pop_time])
+        checkpoint_key(&self.topic, &self.group, broker, [i64::from(self.queue_id), self.start, self.pop_time])
     }
 }
 
-fn key(topic: &str, group: &str, broker: &str, numbers: [i64; 3]) -> String {
-    let mut key = String::with_capacity(topic.len() + group.len() + broker.len() + 48);
-    let [queue_id, start, pop_time] = numbers;
-    // Writing to a String cannot fail.
-    let _ = write!(key, "{topic}@{group}@{broker}@{queue_id}@{start}@{pop_time}");
+/// A part of a key.
+#[derive(Clone, Copy)]
+enum KeyPart<'a> {
+    Text(&'a str),
+    Number(i64),
+}
+
+fn checkpoint_key(topic: &str, group: &str, broker: &str, numbers: [i64; 3]) -> String {
+    let [queue_id, start, pop_time] = numbers.map(Number);
+    key(&[Text(topic), Text(group), Text(broker), queue_id, start, pop_time])
+}
+
+/// Joins the parts with `@`. It is several times as fast as `format!`, and each record needs two keys.
+fn key(parts: &[KeyPart<'_>]) -> String {
+    let length = |part: &KeyPart<'_>| if let Text(text) = part { text.len() } else { USUAL_NUMBER_LENGTH };
+    let mut key = String::with_capacity(parts.iter().map(length).sum::<usize>() + parts.len());
+    for part in parts {
+        match *part {
+            Text(text) => key.push_str(text),
+            Number(number) => key.push_str(itoa::Buffer::new().format(number)),
+        }
+        key.push('@');
+    }
+    key.pop();
     key
 }
 

@@ -23,6 +23,9 @@ use crate::produce::send::{Durable, Message, Sender};
 /// A checkpoint arrives so long before its messages are due (ms), and its acknowledgements arrive when they are due.
 const AHEAD: i64 = 1000;
 
+/// The properties of a record usually fit into so many bytes, without its unique key.
+const OTHER_PROPERTIES_BYTES: usize = 256;
+
 /// The group whose offsets are the progress of the revival.
 pub const REVIVE_GROUP: &str = system_names::REVIVE_GROUP;
 
@@ -283,7 +286,7 @@ fn append(properties: &mut Properties, name: &str, value: &str) {
 
 /// The properties that every record has.
 fn header(tag: &str, unique_key: &str) -> Properties {
-    let mut properties = Properties::default();
+    let mut properties = Properties::with_capacity(unique_key.len() + OTHER_PROPERTIES_BYTES);
     properties.append(Known::Tags, tag.as_bytes());
     properties.append(Known::UniqueKey, unique_key.as_bytes());
     properties

@@ -142,8 +142,7 @@ impl Puller {
         commit: &mut Option<i64>,
     ) -> Option<Outcome> {
         let queue = pull.queue();
-        let committed = self.committed_offset(queue);
-        match groups.former_members.align(cx.conn(), queue, pull.request.offset, committed) {
+        match groups.former_members.align(cx.conn(), queue, pull.request.offset, || self.committed_offset(queue)) {
             Alignment::Served { min_commit } => {
                 commit.take_if(|offset| *offset < min_commit);
                 None
@@ -182,10 +181,9 @@ impl Puller {
         // A pull before its heartbeat is not filtered, and the client would drop the messages of other members.
         let version = header.sub_version.filter(|_| checked.hints.filters_by_tags);
         let filter = version.and_then(|version| member.reported_tags(request.topic, version));
-        let audience_version = groups.audience_version(request.group, &conn);
         let place = GroupTopic { group: request.group, topic: request.topic };
         let filter = filter.unwrap_or_else(|| checked.filter.clone());
-        let audience = groups.audience(&self.parts.filters, member, place, filter, audience_version)?;
+        let (audience, audience_version) = groups.audience(&self.parts.filters, member, place, filter)?;
         // Only the master serves shared queues, so the page suggests no other broker.
         let empty_page = Page { suggest: 0, ..Page::nothing_new(config, checked, request.offset) };
         let pulled = groups.popper.pull_shared(config, &member.queues, &shared_pull, audience, || {

@@ -123,26 +123,25 @@ impl FormerMembers {
         }
     }
 
-    /// Checks an ordinary pull at `offset`. `committed` is the offset of the group.
+    /// Checks an ordinary pull at `offset`. `committed` returns the offset of the group.
     pub(crate) fn align(
         &self,
         conn: &ConnHandle,
         queue: ConsumedQueue<'_>,
         offset: i64,
-        committed: Option<i64>,
+        committed: impl FnOnce() -> Option<i64>,
     ) -> Alignment {
         let Some(member) = self.find(queue.group, conn) else { return Alignment::Served { min_commit: i64::MIN } };
         let mut member = member.lock();
         member.is_main = true;
-        // Go's client commits -1 for a queue that it has not read.
-        let committed = committed.filter(|offset| *offset >= 0);
         let key = (queue.topic.into(), queue.queue_id);
         if let Some((first_pull, _)) = member.first_pulls.get_mut(&key) {
             // The client moves back if its topic is created again.
             *first_pull = offset.min(*first_pull);
             return Alignment::Served { min_commit: *first_pull };
         }
-        match committed {
+        // Go's client commits -1 for a queue that it has not read.
+        match committed().filter(|offset| *offset >= 0) {
             Some(committed) if offset < committed => Alignment::Forward(committed),
             Some(committed) if offset > committed => Alignment::Restart(committed),
             _ => {

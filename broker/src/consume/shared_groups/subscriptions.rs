@@ -1,6 +1,6 @@
 //! Finds the subscriptions of all members of a group. After a restart, the reports of the members precede their heartbeats.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use remoting::server::ConnHandle;
 
@@ -8,10 +8,8 @@ use super::{Member, SharedGroups};
 use crate::access::clients::SubscriptionList;
 use crate::access::filter::{ConsumerFilters, Filter, TagFilter};
 use crate::base::limits::LimitExceeded;
-use crate::consume::pop::shared::{Audience, GroupTopic};
+use crate::consume::pop::shared::{Audience, GroupTopic, RECONNECT_TIME};
 
-/// A client has sent its next heartbeat within this time.
-const REPORT_LIFETIME: Duration = Duration::from_secs(35);
 /// A group keeps at most so many distinct reports.
 const MAX_REPORTS: usize = 16;
 
@@ -41,8 +39,13 @@ impl ReportedLists {
         }
     }
 
+    /// Returns the number of changes so far, and the present lists.
+    fn snapshot(&self) -> (u64, Vec<SubscriptionList>) {
+        (self.changes, self.lists.iter().map(|(list, _)| list.clone()).collect())
+    }
+
     pub(super) fn expire(&mut self, now: Instant) {
-        let expired = self.lists.extract_if(.., |(_, reported_at)| now >= *reported_at + REPORT_LIFETIME);
+        let expired = self.lists.extract_if(.., |(_, reported_at)| now >= *reported_at + RECONNECT_TIME);
         self.changes += expired.count() as u64;
     }
 }
@@ -60,39 +63,35 @@ impl Member {
 impl SharedGroups {
     /// Returns a number that changes whenever the [`Audience`] of a connection's pulls may change.
     pub(crate) fn audience_version(&self, group: &str, conn: &ConnHandle) -> u64 {
-        let changes = self.table.read().get(group).map_or(0, |table| table.reported.changes);
-        // A claim uses the lowest bit.
-        self.consumers.filter_version(group, conn).wrapping_add(changes) << 1
+        self.version_with(self.table.read().get(group).map_or(0, |table| table.reported.changes), group, conn)
     }
 
-    /// Returns the audience of a member's pull with the filter `requested`. The caller has read the `version` before.
+    /// Returns the audience of a member's pull with the filter `requested`, and its [version](SharedGroups::audience_version).
     pub(crate) fn audience(
         &self,
         filters: &ConsumerFilters,
         member: &Member,
         place: GroupTopic<'_>,
         requested: Filter,
-        mut version: u64,
-    ) -> Result<Audience, LimitExceeded> {
+    ) -> Result<(Audience, u64), LimitExceeded> {
         let group = place.group;
-        let mut lists: Vec<_> = self
-            .table
-            .read()
-            .get(group)
-            .iter()
-            .flat_map(|it| &it.reported.lists)
-            .map(|(list, _)| list.clone())
-            .collect();
+        let (changes, mut lists) =
+            self.table.read().get(group).map(|table| table.reported.snapshot()).unwrap_or_default();
+        // The version is read first, so that it is never newer than the subscriptions.
+        let version = self.version_with(changes, group, &member.conn);
         if lists.is_empty() && !self.consumers.members_differ(group) {
-            return Ok(Audience::uniform(requested, version));
+            return Ok((Audience::uniform(requested, version), version));
         }
         lists.append(&mut self.consumers.subscription_lists(group));
         let announced = self.consumers.subscriptions_on(group, &member.conn);
-        if announced.is_none() {
-            // Members without a heartbeat have one version, although their filters may differ.
-            version ^= member.conn.id().rotate_left(u64::BITS / 2);
-        }
+        // Members without a heartbeat have one version, although their filters may differ.
+        let of_member = if announced.is_none() { member.conn.id().rotate_left(u64::BITS / 2) } else { 0 };
         let own = announced.as_ref().or(member.report.get().map(|report| &report.subscriptions));
-        Audience::uniform(requested, version).with_members(filters, place, own, &lists)
+        Ok((Audience::uniform(requested, version ^ of_member).with_members(filters, place, own, &lists)?, version))
+    }
+
+    fn version_with(&self, report_changes: u64, group: &str, conn: &ConnHandle) -> u64 {
+        // A claim uses the lowest bit.
+        self.consumers.filter_version(group, conn).wrapping_add(report_changes) << 1
     }
 }

@@ -4,6 +4,9 @@ use serde::ser::{self, Serialize};
 
 use super::JsonError;
 
+/// The checkpoint of a pop fits into so many bytes.
+const INITIAL_CAPACITY: usize = 384;
+
 /// The form of the output.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
@@ -16,7 +19,7 @@ pub(super) enum Style {
 }
 
 pub(super) fn write<T: Serialize + ?Sized>(value: &T, style: Style) -> Result<Vec<u8>, JsonError> {
-    let mut writer = Writer { out: Vec::with_capacity(128), style, depth: 0, flat: false, missing: false };
+    let mut writer = Writer { out: Vec::with_capacity(INITIAL_CAPACITY), style, depth: 0, flat: false, missing: false };
     value.serialize(&mut writer)?;
     Ok(writer.out)
 }
