@@ -202,6 +202,18 @@ impl SharedGroups {
         }
     }
 
+    /// Notes that a listener has rejected a message, which therefore does not kill its members. The commit that would prove the
+    /// same waits for the copy, and so for missing replicas.
+    pub(crate) fn note_send_back(&self, queue: ConsumedQueue<'_>, offset: i64) {
+        let groups = self.table.read();
+        let members = groups.get(queue.group).into_iter().flat_map(|table| table.members.values());
+        let holders = Vec::from_iter(members.filter(|member| member.queues.holds_suspect()).cloned());
+        drop(groups);
+        for member in holders {
+            member.queues.clear_suspect(&self.popper, queue, offset);
+        }
+    }
+
     /// Notes that an operator is about to reset a group.
     pub(crate) fn note_reset(&self, group: &str) {
         self.former_members.note_reset(group);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use remoting::ResponseCode;
-use test_cluster::requests::create_group;
+use test_cluster::requests::{create_group, send_back};
 use test_cluster::{Cluster, TestClient};
 use test_support::{eventually, eventually_within};
 
@@ -40,6 +40,22 @@ async fn a_message_that_kills_its_members_becomes_the_only_dead_letter() {
     .await;
     assert_eq!(master.bodies(DEAD_LETTERS, 0).await, ["m001"]);
     assert_eq!((consumed, deaths), (["m000", "m002", "m003"].map(String::from).to_vec(), 4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_suspect_that_is_sent_back_does_not_delay_the_next_one() {
+    let (cluster, master) = start_with_retries(16).await;
+    send(&master, 0..2).await;
+    // After three crashes, a member keeps this suspect alone for a minute.
+    for crash in 0..3 {
+        let mut dying = join(&cluster, &format!("dying-{crash}")).await;
+        eventually(async || dying.pull(FIRST).await.first().is_some_and(|body| body == "m000")).await;
+    }
+    let mut a = join(&cluster, "a").await;
+    eventually(async || !a.pull(FIRST).await.is_empty()).await;
+    assert_eq!(a.cached(FIRST), ["m000"]);
+    a.call(send_back(GROUP, a.caches[&FIRST].messages[&0].phys_offset)).await.unwrap();
+    eventually_within(Duration::from_secs(40), async || a.pull(FIRST).await == bodies(0..2)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -53,6 +53,19 @@ impl MemberQueues {
         }
     }
 
+    pub(crate) fn holds_suspect(&self) -> bool {
+        self.activity.lock().holds_suspect()
+    }
+
+    /// Treats a held message as harmless, so that the member can get the next suspect.
+    pub(crate) fn clear_suspect(&self, popper: &Popper, queue: ConsumedQueue<'_>, offset: i64) {
+        if let Some(member) = self.find(popper, queue)
+            && let Some(held) = member.state.lock().held.iter_mut().find(|held| held.message.offset == offset)
+        {
+            (held.suspect_slot, held.history.crashes) = (None, 0);
+        }
+    }
+
     /// Returns the messages whose time is over at `now`, and forgets the queues that the member has abandoned. In each queue with
     /// returned messages, one waiting pull looks at them. So the calls for all members wake all pulls.
     pub(crate) fn expire(&self, popper: &Arc<Popper>, consume_timeout: Duration, now: Instant) -> Rebalance {

@@ -18,6 +18,7 @@ use crate::base::message::has_id;
 use crate::base::message::properties::{Known, Properties};
 use crate::base::message::refusal::{FAQ, Refusal};
 use crate::base::names;
+use crate::consume::shared_groups::{ConsumedQueue, SharedGroups};
 use crate::metadata::stats::Stats;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::topics::{PERM_READ, PERM_WRITE, TopicTable};
@@ -45,6 +46,7 @@ pub(super) const ROUTE: Route = Route {
             store: parts.store.clone(),
             sender: parts.sender.clone(),
             stats: parts.stats.clone(),
+            shared_groups: parts.shared_groups().clone(),
         })
     },
 };
@@ -66,6 +68,7 @@ struct SendBack {
     store: Arc<Store>,
     sender: Arc<Sender>,
     stats: Arc<Stats>,
+    shared_groups: Arc<SharedGroups>,
 }
 
 impl SendBack {
@@ -113,6 +116,8 @@ impl SendBack {
             // After an error the client would send the message to the retry topic itself.
             return Ok(());
         }
+        let queue = ConsumedQueue { group: name, topic: view.topic(), queue_id: view.queue_id() };
+        self.shared_groups.note_send_back(queue, view.queue_offset());
         let own = request.max_reconsume_times.filter(|_| raw.version >= MAX_RECONSUME_VERSION);
         let max = own.unwrap_or(group.retry_max_times);
         let dead = view.reconsume_times() >= max || request.delay_level < 0;
