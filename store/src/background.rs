@@ -416,7 +416,7 @@ impl Core {
     }
 
     /// See [`crate::Store::compact_now`].
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     pub(crate) fn compact_now(&self) {
         self.compaction.iter().for_each(|compaction| compaction.compact_all());
     }

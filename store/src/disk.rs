@@ -50,14 +50,16 @@ pub fn ephemeral_file_system(config: &MessageStoreConfig) -> Option<&'static str
     })
 }
 
-/// Whether a test uses the file system of the machine's temporary directory. That disk counts as at most half full, so
-/// that other programs' files cannot make a store delete or reject messages. It also counts as persistent. A disk that a
-/// test mounts is measured.
+/// Whether a test uses the machine's temporary directory. That disk counts as at most half full, so that other programs'
+/// files cannot make a store delete or reject messages. It also counts as persistent. A disk that a test mounts is
+/// measured. So is the disk of a store in another directory, because `cargo run` sets the variable too.
 fn is_shared_test_disk(path: &Path) -> bool {
     let device = |path: &Path| rustix::fs::stat(path).ok().map(|stat| stat.st_dev);
-    cfg!(feature = "failpoints")
+    let is_temporary = || Some(path.canonicalize().ok()?.starts_with(std::env::temp_dir().canonicalize().ok()?));
+    cfg!(any(debug_assertions, feature = "failpoints"))
         && std::env::var_os("FERROMQ_SHARED_TEST_DISK").is_some_and(|value| value == "1")
         && device(path) == device(&std::env::temp_dir())
+        && is_temporary() == Some(true)
 }
 
 /// Writes to the disk of a directory, into a file without a name. Does nothing if the system has no such files.
@@ -200,6 +202,12 @@ mod tests {
         let root = partition(Path::new("/")).unwrap();
         assert!((0.0..=1.0).contains(&root.used) && root.bytes > 0, "{root:?}");
         assert_eq!(partition(Path::new("/no/such/path")), None);
+    }
+
+    #[test]
+    fn only_the_temporary_directory_is_the_shared_test_disk() {
+        assert!(is_shared_test_disk(tempfile::tempdir().unwrap().path()));
+        assert!(!is_shared_test_disk(&std::env::temp_dir().join("..")));
     }
 
     #[test]

@@ -1,30 +1,29 @@
 //! Points at which a test makes the disk fail or the process exit, and events that report what reached the device.
 //!
-//! Only with the feature `failpoints`, which tests enable and release builds do not: without it the functions here are
-//! empty and vanish.
+//! The points exist in a debug build, and with the feature `failpoints`. In a release build the functions here are empty.
 //!
 //! One point is armed at a time, for the whole process. Each point is also one of `workers::delay`.
 
 use std::fs::File;
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(any(debug_assertions, feature = "failpoints")))]
 use std::io;
 use std::path::Path;
 
 use config::replace::Step;
 
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub use armed::*;
 
 macro_rules! points {
     ($($name:ident $kind:ident $what:literal;)*) => {
         /// A step that may be the last one, or fail.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[cfg_attr(not(feature = "failpoints"), allow(dead_code))]
+        #[cfg_attr(not(any(debug_assertions, feature = "failpoints")), allow(dead_code))]
         pub enum Point {
             $(#[doc = $what] $name,)*
         }
 
-        #[cfg(feature = "failpoints")]
+        #[cfg(any(debug_assertions, feature = "failpoints"))]
         impl Point {
             /// All of them.
             pub const ALL: &[Point] = &[$(Point::$name,)*];
@@ -162,7 +161,7 @@ points! {
 
 /// Something that happened to a file, for a model of the device.
 #[derive(Clone, Copy, Debug)]
-#[cfg_attr(not(feature = "failpoints"), allow(dead_code))]
+#[cfg_attr(not(any(debug_assertions, feature = "failpoints")), allow(dead_code))]
 pub enum Event<'a> {
     /// A range of bytes is about to be synced.
     Syncing(&'a File, u64, u64),
@@ -200,28 +199,28 @@ impl<'a> Event<'a> {
 }
 
 /// Fails, or ends the process, when the point is armed.
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(any(debug_assertions, feature = "failpoints")))]
 #[inline(always)]
 pub(crate) fn hit(_: Point) -> io::Result<()> {
     Ok(())
 }
 
 /// Ends the process when the point is armed.
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(any(debug_assertions, feature = "failpoints")))]
 #[inline(always)]
 pub(crate) fn pass(_: Point) {}
 
 /// Ends the process when the point is armed, after a last act.
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(any(debug_assertions, feature = "failpoints")))]
 #[inline(always)]
 pub(crate) fn end_with(_: Point, _: impl FnOnce()) {}
 
 /// Reports an event to the observer of a test.
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(any(debug_assertions, feature = "failpoints")))]
 #[inline(always)]
 pub(crate) fn tell(_: Event<'_>) {}
 
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 mod armed {
     use std::io;
     use std::sync::Arc;

@@ -57,9 +57,9 @@ pub mod disk;
 pub mod dispatch;
 pub mod epochs;
 pub mod error;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub mod failpoint;
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(any(debug_assertions, feature = "failpoints")))]
 mod failpoint;
 pub mod flush;
 pub mod index;

@@ -73,7 +73,7 @@ impl Store {
     }
 
     /// Scrubs the whole log before this returns. For tests.
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     pub fn scrub_now(&self) {
         let mut pass = Pass::new(self.core(), 0..self.dispatched());
         while self.core().scrub_step(&mut pass).is_continue() {}

@@ -187,7 +187,7 @@ impl Store {
     }
 
     /// Compacts all queues of compaction topics that have something to compact, before this returns. For tests.
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     pub fn compact_now(&self) {
         self.core.compact_now();
     }

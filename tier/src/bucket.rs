@@ -58,9 +58,9 @@ pub(crate) struct Bucket {
     pub(crate) counters: Counters,
     /// The last request has failed.
     pub(crate) is_failing: AtomicBool,
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     memory: Option<Arc<crate::failpoint::MemoryBucket>>,
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     latency: crate::latency::Latency,
 }
 
@@ -74,15 +74,15 @@ impl Bucket {
             dialect: Arc::default(),
             counters: Counters::default(),
             is_failing: false.into(),
-            #[cfg(feature = "failpoints")]
+            #[cfg(any(debug_assertions, feature = "failpoints"))]
             memory: None,
-            #[cfg(feature = "failpoints")]
+            #[cfg(any(debug_assertions, feature = "failpoints"))]
             latency: Default::default(),
         }
     }
 
     /// Replaces the objects with those that a test has mounted at a directory.
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     pub(crate) fn or_mounted(mut self, directory: &str) -> Bucket {
         self.latency = crate::latency::Latency::at(directory);
         match crate::failpoint::MemoryBucket::at(directory) {
@@ -119,12 +119,12 @@ impl Bucket {
             receive(bytes);
         };
         while let Some(bytes) = self.with_timeout(name, 0, body.try_next()).await? {
-            #[cfg(feature = "failpoints")]
+            #[cfg(any(debug_assertions, feature = "failpoints"))]
             for packet in bytes.chunks(crate::latency::PACKET_BYTES) {
                 self.latency.transfer(packet.len()).await;
                 receive(packet);
             }
-            #[cfg(not(feature = "failpoints"))]
+            #[cfg(not(any(debug_assertions, feature = "failpoints")))]
             receive(&bytes);
         }
         Ok(())
@@ -185,7 +185,7 @@ impl Bucket {
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T> {
         add(counter, 1);
-        #[cfg(feature = "failpoints")]
+        #[cfg(any(debug_assertions, feature = "failpoints"))]
         let request = async {
             self.latency.first_byte().await;
             match &self.memory {

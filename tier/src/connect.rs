@@ -36,7 +36,7 @@ pub(crate) fn open(config: &TierConfig, broker: &BrokerConfig) -> Result<Bucket>
     let secrets = vec![config.secret_key.clone(), config.access_key.clone()];
     let mut bucket = Bucket::new(objects, format!("{}/{prefix}", place.trim_end_matches('/')), prefix, secrets);
     bucket.dialect = dialect;
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     let bucket = bucket.or_mounted(&config.path);
     Ok(bucket)
 }

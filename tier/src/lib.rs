@@ -27,11 +27,11 @@ pub mod cli;
 mod commits;
 mod connect;
 mod error;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub mod failpoint;
 mod format;
 mod java;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 mod latency;
 mod local_log;
 mod maintenance;

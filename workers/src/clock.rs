@@ -1,4 +1,4 @@
-//! The wall clock of the servers. With the feature `failpoints`, a test can set it.
+//! The wall clock of the servers. In a debug build, a test can set it.
 
 mod deadlines;
 mod steps;
@@ -11,7 +11,7 @@ pub use steps::{MAX_SMALL_STEP, Step, StepDetector, distrust_gap, expiry_millis,
 /// Milliseconds since the epoch.
 #[inline]
 pub fn now_millis() -> i64 {
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     if let Some(millis) = manual::get() {
         return millis;
     }
@@ -21,7 +21,7 @@ pub fn now_millis() -> i64 {
 /// Returns the time that the times of files are compared with. The manual clock of a test does not change it.
 #[inline]
 pub fn host_millis() -> i64 {
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     if let Some(offset) = injected_offset() {
         return system_millis() + offset;
     }
@@ -29,7 +29,7 @@ pub fn host_millis() -> i64 {
 }
 
 /// Returns the milliseconds in the file that `FERROMQ_CLOCK_FILE` names. A test steps a server's clock by replacing it.
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 fn injected_offset() -> Option<i64> {
     use std::sync::LazyLock;
     static PATH: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("FERROMQ_CLOCK_FILE").ok());
@@ -42,7 +42,7 @@ fn system_millis() -> i64 {
 }
 
 /// A clock that moves only when a test sets it. It applies to the whole process.
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub mod manual {
     use std::sync::atomic::{AtomicI64, Ordering};
 

@@ -65,7 +65,7 @@ impl Control {
         let control =
             Control { name, state: Mutex::default(), thread_wakeup: Condvar::new(), task_wakeup: Notify::new() };
         let control = Arc::new(control);
-        #[cfg(feature = "failpoints")]
+        #[cfg(any(debug_assertions, feature = "failpoints"))]
         crate::manual::register(&control);
         control
     }
@@ -79,7 +79,7 @@ impl Control {
     /// Returns the time until the next step; [`Duration::MAX`] if only a wakeup can bring it about.
     pub(crate) fn time_to_step(&self, state: &mut ControlState, deadline: Deadline) -> Duration {
         state.phase = Phase::Waiting;
-        #[cfg(feature = "failpoints")]
+        #[cfg(any(debug_assertions, feature = "failpoints"))]
         if !state.is_step_requested && crate::manual::is_paused(self.name) {
             return Duration::MAX;
         }

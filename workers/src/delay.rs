@@ -1,7 +1,7 @@
 //! Named points at which `cargo xtask stress` injects delays, in order to widen the windows of races.
 //!
 //! The number in the environment variable `FERROMQ_DELAY_SEED` selects some points, and the visits that are delayed.
-//! Without the feature `failpoints` the points compile to nothing.
+//! In a release build without the feature `failpoints`, the points compile to nothing.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub fn point(name: &'static str) {
 /// Marks a place where a task may be delayed.
 #[inline(always)]
 pub async fn async_point(_name: &'static str) {
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     if let Some(delay) = next(_name) {
         Box::pin(tokio::time::sleep(delay)).await;
     }
@@ -27,7 +27,7 @@ pub async fn async_point(_name: &'static str) {
 #[doc(hidden)]
 #[inline(always)]
 pub fn disk_sync() {
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     {
         use std::sync::LazyLock;
 
@@ -43,14 +43,14 @@ pub fn disk_sync() {
 /// Returns the delay for this visit of a point.
 #[inline(always)]
 pub(crate) fn next(_name: &'static str) -> Option<Duration> {
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     if let Some(plan) = &*seeded::PLAN {
         return plan.next(_name);
     }
     None
 }
 
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub(crate) mod seeded {
     use std::collections::BTreeMap;
     use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};

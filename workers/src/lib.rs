@@ -10,7 +10,7 @@ pub mod delay;
 mod exit;
 pub mod inline;
 mod job;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub mod manual;
 mod supervision;
 mod tasks;

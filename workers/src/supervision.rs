@@ -50,7 +50,7 @@ pub async fn supervised<T>(name: &'static str, task: impl Future<Output = T>) ->
 
 fn register(name: &'static str) {
     PANIC_COUNTS.lock().entry(name).or_default();
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     assert!(std::env::var_os("FERROMQ_PANIC_JOB").is_none_or(|job| job != name), "a test has injected this panic");
 }
 

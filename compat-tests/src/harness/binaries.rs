@@ -7,7 +7,7 @@ use test_support::injection::DISK_DELAY_VARIABLE;
 pub use test_support::revisions::LAST_RELEASE;
 pub use test_support::{binary, target, workspace};
 
-/// Returns whether `mqbroker` was built with the feature `failpoints`.
+/// Returns whether `mqbroker` has the code for injected faults, as a debug build does.
 ///
 /// # Panics
 /// `grep` cannot be started.

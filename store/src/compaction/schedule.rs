@@ -36,7 +36,7 @@ impl Compaction {
     }
 
     /// Compacts all queues. For tests.
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     pub(crate) fn compact_all(&self) {
         self.compact(&self.all(), &|| false);
     }

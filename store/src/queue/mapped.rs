@@ -21,7 +21,7 @@ fn limit() -> usize {
 }
 
 /// Sets the maximum number of mapped queue files, instead of the system's limit.
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub fn limit_mapped_files(files: usize) {
     LIMIT.store(files, Ordering::Relaxed);
 }

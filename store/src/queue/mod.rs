@@ -34,18 +34,18 @@ pub use append::Put;
 pub use by_time::Bound;
 pub(crate) use checksums::{Block, Checksum};
 pub(crate) use cursor::EntryCache;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub use database::limit_lite_cache;
 pub(crate) use database::{Storage, StoredQueue, for_each_stored};
 pub use entries::Entries;
 pub use ext::ExtUnit;
 pub(crate) use ext::is_address;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub use mapped::limit_mapped_files;
 pub(crate) use mark::ByMark;
 pub use mark::mark;
 pub(crate) use sync::sync_file_systems;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub use table::limit_lite_topics;
 pub(crate) use table::{CompactedLogs, configured_batch_topics};
 pub use table::{QueueTable, TableOptions};

@@ -19,7 +19,7 @@ use config::MessageStoreConfig;
 use parking_lot::{Mutex, RwLock};
 
 use self::lite::Lite;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub use self::lite::limit_lite_topics;
 pub(crate) use self::load::configured_batch_topics;
 use self::retention::RetentionIndex;

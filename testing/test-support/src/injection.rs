@@ -1,4 +1,4 @@
-//! A server with the feature `failpoints` reads injected faults from the files that these environment variables name.
+//! A debug build of a server reads injected faults from the files that these environment variables name.
 
 /// The file of this variable holds the milliseconds by which the wall clock is ahead.
 pub const CLOCK_OFFSET_VARIABLE: &str = "FERROMQ_CLOCK_FILE";

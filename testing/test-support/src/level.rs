@@ -3,7 +3,7 @@
 /// How thorough the tests are. A whole test is left to the full level by `#[ignore = "slow"]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// `cargo xtask test`, which CI runs.
+    /// `cargo xtask test`, and CI.
     Default,
     /// `cargo xtask test --full`.
     Full,

@@ -49,8 +49,11 @@ fn build() -> PathBuf {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["build", "--quiet", "--locked", "--workspace", "--bins"]).current_dir(workspace());
     // With a test among the targets, cargo chooses the features of `cargo test --workspace`, and reuses its build.
-    let (arguments, directory): (&[&str], _) =
-        if cfg!(debug_assertions) { (&["--test", "compat"], "debug") } else { (&["--release"], "release") };
+    let (arguments, directory): (&[&str], _) = if cfg!(debug_assertions) {
+        (&["--test", "compat"], "debug")
+    } else {
+        (&["--release", "--exclude", "test-features"], "release")
+    };
     // The build script of ring watches these variables, which cargo has set for this test.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {

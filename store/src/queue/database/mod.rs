@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 
 pub(crate) use self::inspect::{StoredQueue, for_each_stored};
 pub(crate) use self::storage::Storage;
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub use self::storage::limit_lite_cache;
 use self::tables::{Meta, Row};
 pub(super) use self::units::StoredUnits;

@@ -238,17 +238,17 @@ impl std::fmt::Debug for Storage {
     }
 }
 
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 static CACHE_BYTES: Mutex<Option<usize>> = Mutex::new(None);
 
 /// Sets the size of the cache for the next databases. For tests.
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub fn limit_lite_cache(bytes: Option<usize>) {
     *CACHE_BYTES.lock() = bytes;
 }
 
 pub(super) fn cache_bytes() -> usize {
-    #[cfg(feature = "failpoints")]
+    #[cfg(any(debug_assertions, feature = "failpoints"))]
     if let Some(bytes) = *CACHE_BYTES.lock() {
         return bytes;
     }

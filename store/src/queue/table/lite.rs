@@ -16,11 +16,11 @@ const MAX_QUEUES_IN_FILES: usize = 1000;
 /// The part of the database in the fingerprints of the queues.
 const DATABASE_FINGERPRINT: u64 = 0x6c69_7465_746f_7069;
 
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 static LIMITS: parking_lot::Mutex<Option<(usize, usize)>> = parking_lot::Mutex::new(None);
 
 /// Sets the number of light queues in files, and of unsaved ones in the database, for the next stores. For tests.
-#[cfg(feature = "failpoints")]
+#[cfg(any(debug_assertions, feature = "failpoints"))]
 pub fn limit_lite_topics(in_files: usize, unsaved: usize) {
     *LIMITS.lock() = Some((in_files, unsaved));
 }
@@ -37,9 +37,9 @@ pub(super) struct Lite {
 
 impl Lite {
     pub(super) fn new(shared: &Arc<Shared>) -> Lite {
-        #[cfg(feature = "failpoints")]
+        #[cfg(any(debug_assertions, feature = "failpoints"))]
         let (max_in_files, max_unsaved) = LIMITS.lock().unzip();
-        #[cfg(not(feature = "failpoints"))]
+        #[cfg(not(any(debug_assertions, feature = "failpoints")))]
         let (max_in_files, max_unsaved) = (None, None);
         Lite {
             database: Database::new(shared.clone(), max_unsaved),

@@ -108,7 +108,7 @@ impl Fault {
         matches!(self, Fault::KillBroker | Fault::StopBroker | Fault::KillMachine)
     }
 
-    /// Returns the variable and the milliseconds of a fault that needs a broker with the feature `failpoints`.
+    /// Returns the variable and the milliseconds of a fault that needs a debug build of the broker.
     pub fn injection(self) -> Option<(&'static str, u64)> {
         match self {
             Fault::HungDisk => Some((DISK_DELAY_VARIABLE, u64::MAX)),

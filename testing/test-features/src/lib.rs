@@ -1,0 +1,5 @@
+//! Lets the tests reuse the build of `cargo run`. This crate has no code, and no crate depends on it.
+//!
+//! Cargo enables the features of dev-dependencies only for tests, and builds a crate again when its features differ. This
+//! crate enables those features for every command that selects the whole workspace. `cargo install`, the packages and
+//! the benchmarks do not select it.
