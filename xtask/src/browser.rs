@@ -5,7 +5,7 @@ use std::process::Command;
 use crate::cargo::output;
 use crate::packages::Tools;
 
-const TOOLS: Tools = Tools {
+pub(crate) const TOOLS: Tools = Tools {
     need: "The tests of the web console need Chromium and its driver",
     advice: "Install them and put `chromium` and `chromedriver` on the PATH.",
     missing,

@@ -3,6 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+/// Selects every target of every package. `--all-targets` would leave out the test programs with `test = false`.
+/// `--benches` adds the unit tests.
+pub(crate) const ALL_TARGETS: [&str; 6] = ["--workspace", "--lib", "--bins", "--benches", "--examples", "--test=*"];
+
 /// Returns the root of the workspace.
 pub(crate) fn root() -> &'static Path {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -92,16 +96,26 @@ mod tests {
         assert_eq!(output(Command::new("sh").args(["-c", "echo out; echo err >&2"])).unwrap(), "out\nerr\n");
     }
 
-    /// Otherwise `cargo run --release` and `cargo build --release --workspace` each build the servers.
-    #[test]
-    fn ferromq_and_the_workspace_resolve_the_same_features() {
-        let tree = |selection: &str| {
-            let format = ["--edges=normal,build", "--prefix=none", "--format={p} [{f}]"];
-            output(cargo().args(["tree", "--quiet", "--locked", selection]).args(format)).unwrap().replace(" (*)", "")
+    /// Returns the crates that the first `cargo tree` builds with other features than the second.
+    fn with_other_features(first: &[&str], second: &[&str]) -> Vec<String> {
+        let tree = |arguments: &[&str]| {
+            let common = ["tree", "--quiet", "--locked", "--prefix=none", "--format={p} [{f}]"];
+            output(cargo().args(common).args(arguments)).unwrap().replace(" (*)", "")
         };
-        let (ferromq, workspace) = (tree("--package=ferromq"), tree("--workspace"));
-        let different: Vec<_> = ferromq.lines().filter(|line| !workspace.lines().any(|other| other == *line)).collect();
-        assert!(different.is_empty(), "the workspace has other features than {different:#?}");
+        let (first, second) = (tree(first), tree(second));
+        first.lines().filter(|line| !second.lines().any(|other| other == *line)).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn the_benchmarks_measure_the_features_that_cargo_install_builds() {
+        let benchmarks = ["--workspace", "--exclude=test-features", "--edges=no-dev"];
+        assert_eq!(with_other_features(&["--package=ferromq", "--edges=no-dev"], &benchmarks), [""; 0]);
+    }
+
+    #[test]
+    fn the_tests_reuse_the_build_of_cargo_run() {
+        let different = with_other_features(&["--workspace", "--edges=no-dev"], &["--workspace"]);
+        assert!(different.is_empty(), "testing/test-features lacks the dev-dependency that changes {different:#?}");
     }
 
     #[test]

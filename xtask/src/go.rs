@@ -8,8 +8,8 @@ use crate::packages::Tools;
 /// Minor version of the oldest supported Go 1.
 const MIN_VERSION: u32 = 18;
 
-const TOOLS: Tools = Tools {
-    need: "The compatibility tests need Go 1.18 or newer",
+pub(crate) const TOOLS: Tools = Tools {
+    need: "The Go programs need Go 1.18 or newer",
     advice: "Install it and put `go` on the PATH.",
     missing,
     apt: &[&["golang-go"]],

@@ -6,7 +6,7 @@ const VARIABLE: &str = "FERROMQ_TEST_LEVEL";
 /// How much is tested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
-    /// What CI runs.
+    /// What CI runs. Plain `cargo xtask test` runs a part of it.
     Default,
     /// With the slow suites: `--full`.
     Full,

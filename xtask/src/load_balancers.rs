@@ -9,7 +9,7 @@ use crate::packages::Tools;
 const PROGRAMS: [&str; 2] = ["haproxy", "nginx"];
 
 /// For the package managers that start no service.
-const TOOLS: Tools = Tools {
+pub(crate) const TOOLS: Tools = Tools {
     need: "The tests with load balancers need HAProxy and nginx",
     advice: "Install them, and put `haproxy` and `nginx` on the PATH.",
     missing,

@@ -15,6 +15,7 @@ mod java;
 mod level;
 mod licences;
 mod load_balancers;
+mod long_tests;
 mod namespaces;
 mod nextest;
 mod node;
@@ -24,6 +25,7 @@ mod platforms;
 mod preparation;
 mod prometheus;
 mod python;
+mod requirements;
 mod results;
 mod selection;
 mod shell;
@@ -32,20 +34,26 @@ mod slow;
 mod steps;
 mod stress;
 mod task;
+mod test_plan;
 mod times;
 mod workflows;
 
 use std::process::ExitCode;
 
 use level::Level;
-use results::{Results, Tree};
-use selection::Selection;
+use steps::Purpose;
+use test_plan::TestPlan;
 
 const USAGE: &str = "\
 cargo xtask TASK
 
-  test [--full] [STEP...]
-                   what CI runs, or only these steps and what they need; --full adds the slow suites
+  test             the tests, except for the long ones
+  test --long      only the long tests
+  lint             the linters, rustdoc, the check of the Rust API, and the licences
+  test --ci        the three commands above in one run; .ci/run runs this
+  test [--full] STEP...
+                   only these steps, with their long tests, and the steps that they need
+  test --full      as --ci, and adds the slow suites
   test --full --failed [STEP...]
                    the tests that have failed or have not run since the last --full; needs a change after a failure
   test --full --changed REV [STEP...]
@@ -81,7 +89,7 @@ cargo xtask TASK
   platforms [CHECK...]
                    checks the code for macOS, and runs aarch64 Linux under QEMU; CHECK is macos, aarch64 or fallbacks
 
-Steps of test, in their order:
+Steps of test and lint, in their order:
 ";
 
 fn main() -> ExitCode {
@@ -89,7 +97,8 @@ fn main() -> ExitCode {
     let task = arguments.next();
     let rest: Vec<String> = arguments.collect();
     let done = match task.as_deref() {
-        Some("test") => test(rest),
+        Some("test") => TestPlan::parse(rest).and_then(TestPlan::run),
+        Some("lint") => lint(&rest),
         Some("stress") => stress::run(&rest),
         Some("record-api") => record_api(&rest),
         Some("compat") => compat(&rest),
@@ -111,7 +120,6 @@ fn main() -> ExitCode {
         Some("protos") => Ok(task::protos()),
         Some(child::MEASURE_TASK) => child::measure(&rest),
         Some(child::RUN_TASK) => child::run_here(&rest),
-        Some(slow::UNIT_TASK) => slow::run_unless_compat(&rest),
         Some(slow::TASK) => slow::run(&rest),
         Some("help" | "-h" | "--help") | None => {
             print!("{USAGE}{}", steps::list());
@@ -129,42 +137,11 @@ fn main() -> ExitCode {
     }
 }
 
-fn test(arguments: Vec<String>) -> Result<bool, String> {
-    let mut level = Level::Default;
-    let mut selection = Selection::All;
-    let mut names = Vec::new();
-    let mut arguments = arguments.into_iter();
-    while let Some(argument) = arguments.next() {
-        let is_chosen = !matches!(selection, Selection::All);
-        match argument.as_str() {
-            "--full" => level = Level::Full,
-            "--failed" | "--changed" if is_chosen => return Err("pass either --failed or --changed".to_owned()),
-            "--failed" => selection = Selection::NotPassed(Results::load()),
-            "--changed" => {
-                selection = Selection::changed_since(&arguments.next().ok_or("--changed needs a revision")?)?
-            }
-            _ => names.push(argument),
-        }
+fn lint(arguments: &[String]) -> Result<bool, String> {
+    if !arguments.is_empty() {
+        return Err("lint has no arguments; `cargo xtask test STEP` runs one of its steps".to_owned());
     }
-    let steps = steps::selected(steps::choose(&names, level)?, &selection);
-    let mut variables = vec![selection.variable()];
-    match (level, &selection) {
-        (Level::Default, Selection::All) => {}
-        (Level::Default, _) => return Err("--failed and --changed need --full".to_owned()),
-        (Level::Full, Selection::NotPassed(results)) => {
-            let tree = Tree::current()?;
-            results.check_changed(&tree)?;
-            variables.push(tree.variable());
-        }
-        (Level::Full, _) => {
-            if matches!(selection, Selection::All) && names.is_empty() {
-                results::clear();
-            }
-            // A source archive has no git repository.
-            variables.extend(Tree::current().map(|tree| tree.variable()));
-        }
-    }
-    Ok(task::run_all(&steps, level, &[], &variables))
+    task::run_all(&steps::choose(arguments, Level::Default, &[Purpose::Lint])?, Level::Default, &[], &[])
 }
 
 /// This check is no step of `test`, because its result can change without a commit.
@@ -180,5 +157,5 @@ fn record_api(arguments: &[String]) -> Result<bool, String> {
 
 /// Builds the programs under test and runs the compatibility tests with arguments for cargo test.
 fn compat(arguments: &[String]) -> Result<bool, String> {
-    steps::choose(&["compat"], Level::Full).map(|steps| task::run_all(&steps, Level::Full, arguments, &[]))
+    task::run_all(&steps::choose(&["compat"], Level::Full, Purpose::ALL)?, Level::Full, arguments, &[])
 }

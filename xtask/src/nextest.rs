@@ -37,8 +37,8 @@ pub(crate) fn command(subcommand: &str, level: Level) -> Command {
 /// Returns the last arguments of the command `run`, which limit it to the current selection.
 pub(crate) fn selected_tests() -> Result<Vec<String>, String> {
     let selection = Selection::current();
-    if matches!(selection, Selection::All) {
-        return Ok(Vec::new());
+    if let Some(filters) = selection.filters() {
+        return Ok(["--"].into_iter().chain(filters).map(str::to_owned).collect());
     }
     let list = |level| output(command("list", level).arg("--message-format=oneline"));
     let (all, quick) = (list(Level::Full)?, list(Level::Default)?);

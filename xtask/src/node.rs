@@ -5,8 +5,8 @@ use std::process::Command;
 use crate::cargo::{output, program, run, target};
 use crate::packages::Tools;
 
-const TOOLS: Tools = Tools {
-    need: "The compatibility tests need Node.js 18 or newer and npm",
+pub(crate) const TOOLS: Tools = Tools {
+    need: "The JavaScript programs need Node.js 18 or newer and npm",
     advice: "Install them and put `node` and `npm` on the PATH.",
     missing,
     apt: &[&["nodejs", "npm"]],

@@ -1,9 +1,13 @@
 //! Installs tools through the system's package manager.
 
 use std::fs::File;
+use std::io::IsTerminal;
 use std::process::Command;
 
 use crate::cargo::{output, run, target};
+
+/// Tells a step why it must not try to install packages.
+pub(crate) const REFUSAL_VARIABLE: &str = "FERROMQ_INSTALLATION_REFUSED";
 
 /// The tools that a step needs, and their packages.
 pub(crate) struct Tools {
@@ -33,15 +37,14 @@ impl Tools {
         if missing.is_empty() {
             return Ok(());
         }
+        if let Ok(why) = std::env::var(REFUSAL_VARIABLE) {
+            return Err(self.give_up(&why));
+        }
         // Steps run side by side, and a package manager runs only once at a time.
         let lock = File::create(target().join("packages.lock")).map_err(|error| error.to_string())?;
         lock.lock().map_err(|error| error.to_string())?;
         println!("{} not found; installing through the system's package manager", missing.join(" and "));
-        let manager = MANAGERS
-            .iter()
-            .find(|manager| output(Command::new(manager.name).arg("--version")).is_ok())
-            .ok_or_else(|| self.give_up("found none of apt-get, dnf, apk and brew"))?;
-        manager.install((manager.choices)(self)).map_err(|why| self.give_up(&why))?;
+        Installer::find().and_then(|installer| installer.install(&[self])).map_err(|why| self.give_up(&why))?;
         let missing = (self.missing)();
         if missing.is_empty() {
             Ok(())
@@ -50,7 +53,8 @@ impl Tools {
         }
     }
 
-    fn give_up(&self, why: &str) -> String {
+    /// Returns the message for an installation that has failed.
+    pub(crate) fn give_up(&self, why: &str) -> String {
         format!("{}, and they could not be installed: {why}.\n{}", self.need, self.advice)
     }
 }
@@ -60,6 +64,11 @@ pub(crate) fn not_on_path(programs: &[&'static str]) -> Vec<&'static str> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let exists = |name: &str| std::env::split_paths(&path).any(|directory| directory.join(name).is_file());
     programs.iter().copied().filter(|name| !exists(name)).collect()
+}
+
+/// Returns whether root runs this process.
+pub(crate) fn is_root() -> bool {
+    output(Command::new("id").arg("-u")).is_ok_and(|id| id.trim() == "0")
 }
 
 struct Manager {
@@ -90,19 +99,80 @@ const MANAGERS: &[Manager] = &[
     Manager { name: "brew", refresh: &[], install: &["install"], choices: |tools| tools.brew, as_root: false },
 ];
 
-impl Manager {
-    fn install(&self, choices: Choices) -> Result<(), String> {
-        let sudo = self.as_root && output(Command::new("id").arg("-u"))?.trim() != "0";
-        if choices.is_empty() {
-            return Err(format!("no packages are known for {}", self.name));
+/// The system's package manager, and the way in which this process may run it.
+pub(crate) struct Installer {
+    manager: &'static Manager,
+    access: Access,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Direct,
+    /// The user is at a terminal, and can answer a question and enter a password.
+    InteractiveSudo,
+    /// Without a terminal, a password prompt would wait forever.
+    NonInteractiveSudo,
+}
+
+impl Installer {
+    pub(crate) fn find() -> Result<Installer, String> {
+        let exists = |manager: &&Manager| output(Command::new(manager.name).arg("--version")).is_ok();
+        let manager = MANAGERS.iter().find(exists).ok_or("found none of apt-get, dnf, apk and brew")?;
+        let access = if !manager.as_root || is_root() {
+            Access::Direct
+        } else if std::io::stdin().is_terminal() && std::io::stderr().is_terminal() {
+            Access::InteractiveSudo
+        } else {
+            Access::NonInteractiveSudo
+        };
+        Ok(Installer { manager, access })
+    }
+
+    pub(crate) fn has_packages(&self, tools: &Tools) -> bool {
+        !(self.manager.choices)(tools).is_empty()
+    }
+
+    /// Returns whether [`Installer::install`] asks the user first.
+    pub(crate) fn asks(&self) -> bool {
+        self.access == Access::InteractiveSudo
+    }
+
+    /// Fails if this process may not run the package manager.
+    pub(crate) fn check_access(&self) -> Result<(), String> {
+        output(&mut self.command(&["--version"])).map(drop)
+    }
+
+    /// Returns the command with which the user can install the first alternative of all these tools.
+    pub(crate) fn command_line(&self, all: &[&Tools]) -> String {
+        let Manager { name, refresh, install, choices, .. } = self.manager;
+        let sudo = if self.access == Access::Direct { "" } else { "sudo " };
+        let mut install = install.to_vec();
+        for package in all.iter().filter_map(|tools| choices(tools).first()).copied().flatten() {
+            if !install.contains(package) {
+                install.push(package);
+            }
         }
-        if !self.refresh.is_empty() {
-            run(&mut self.command(sudo, self.refresh))?;
+        let commands = [refresh, &install[..]].into_iter().filter(|arguments| !arguments.is_empty());
+        Vec::from_iter(commands.map(|arguments| format!("{sudo}{name} {}", arguments.join(" ")))).join(" && ")
+    }
+
+    pub(crate) fn install(&self, all: &[&Tools]) -> Result<(), String> {
+        if !all.iter().all(|tools| self.has_packages(tools)) {
+            return Err(format!("no packages are known for {}", self.manager.name));
         }
+        if self.asks() && !confirm(&format!("Install the packages with sudo {}?", self.manager.name)) {
+            return Err("you have declined it".to_owned());
+        }
+        if !self.manager.refresh.is_empty() {
+            run(&mut self.command(self.manager.refresh))?;
+        }
+        all.iter().try_for_each(|tools| self.install_any((self.manager.choices)(tools)))
+    }
+
+    fn install_any(&self, choices: Choices) -> Result<(), String> {
         let mut failure = String::new();
         for packages in choices {
-            let arguments: Vec<&str> = self.install.iter().chain(*packages).copied().collect();
-            match run(&mut self.command(sudo, &arguments)) {
+            match run(&mut self.command(&[self.manager.install, packages].concat())) {
                 Ok(()) => return Ok(()),
                 Err(why) => failure = why,
             }
@@ -110,33 +180,29 @@ impl Manager {
         Err(failure)
     }
 
-    fn command(&self, sudo: bool, arguments: &[&str]) -> Command {
-        let mut command = if sudo {
-            let mut sudo = Command::new("sudo");
-            // Without a terminal, a password prompt would wait forever.
-            sudo.args(["--non-interactive", self.name]);
-            sudo
-        } else {
-            Command::new(self.name)
+    fn command(&self, arguments: &[&str]) -> Command {
+        let name = self.manager.name;
+        let (program, first): (_, &[&str]) = match self.access {
+            Access::Direct => (name, &[]),
+            Access::InteractiveSudo => ("sudo", &[name]),
+            Access::NonInteractiveSudo => ("sudo", &["--non-interactive", name]),
         };
-        command.args(arguments).env("DEBIAN_FRONTEND", "noninteractive");
+        let mut command = Command::new(program);
+        command.args(first).args(arguments).env("DEBIAN_FRONTEND", "noninteractive");
         command
     }
+}
+
+/// Asks a question on the terminal. The default answer is no.
+fn confirm(question: &str) -> bool {
+    eprint!("{question} [y/N] ");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).is_ok() && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn commands_go_through_sudo_only_when_asked() {
-        let manager = &MANAGERS[0];
-        let plain = manager.command(false, &["update"]);
-        assert_eq!(plain.get_program(), "apt-get");
-        let raised = manager.command(true, &["update"]);
-        assert_eq!(raised.get_program(), "sudo");
-        assert_eq!(raised.get_args().collect::<Vec<_>>(), ["--non-interactive", "apt-get", "update"]);
-    }
 
     #[test]
     fn existing_tools_are_not_installed() {

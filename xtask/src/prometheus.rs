@@ -8,7 +8,7 @@ use crate::debian::{Unpacker, has_apt};
 use crate::packages::Tools;
 
 /// For the package managers that start no service.
-const TOOLS: Tools = Tools {
+pub(crate) const TOOLS: Tools = Tools {
     need: "The test of monitoring/ needs Prometheus and promtool",
     advice: "Install them and put `prometheus` and `promtool` on the PATH.",
     missing,

@@ -9,7 +9,7 @@ use crate::packages::Tools;
 const SOURCES: [&str; 2] = ["examples", "testing/python-clients"];
 
 pub(crate) const TOOLS: Tools = Tools {
-    need: "The compatibility tests need Python 3.10 or newer with the module venv",
+    need: "The Python programs need Python 3.10 or newer with the module venv",
     advice: "Install them and put `python3` on the PATH.",
     missing,
     apt: &[&["python3", "python3-venv"]],

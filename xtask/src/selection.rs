@@ -1,6 +1,7 @@
-//! Chooses a part of the full level: `--failed` and `--changed`.
+//! Chooses a part of a level: the tests with or without the long ones, `--failed` and `--changed`.
 
 use crate::cargo::{output, program};
+use crate::long_tests;
 use crate::results::Results;
 
 /// Passes the selection to the steps.
@@ -50,6 +51,10 @@ const TESTS_BY_PATH: &[(&str, &[&[&str]])] = &[
 /// The tests and steps that run.
 pub(crate) enum Selection {
     All,
+    /// Plain `cargo xtask test` runs these.
+    WithoutLong,
+    /// These are the rest of the default level's tests.
+    OnlyLong,
     /// These are the ones that have failed, or have not run.
     NotPassed(Results),
     /// These are the slow ones whose names contain one of the filters.
@@ -80,6 +85,8 @@ impl Selection {
         let text = std::env::var(VARIABLE).unwrap_or_default();
         let mut words = text.split(',');
         match words.next() {
+            Some("without-long") => Selection::WithoutLong,
+            Some("only-long") => Selection::OnlyLong,
             Some("failed") => Selection::NotPassed(Results::load()),
             Some("changed") => Selection::Slow(words.map(str::to_owned).collect()),
             _ => Selection::All,
@@ -90,16 +97,30 @@ impl Selection {
     pub(crate) fn variable(&self) -> (&'static str, String) {
         let text = match self {
             Selection::All => String::new(),
+            Selection::WithoutLong => "without-long".to_owned(),
+            Selection::OnlyLong => "only-long".to_owned(),
             Selection::NotPassed(_) => "failed".to_owned(),
             Selection::Slow(filters) => filters.iter().fold("changed".to_owned(), |text, filter| text + "," + filter),
         };
         (VARIABLE, text)
     }
 
+    /// Returns the arguments with which a test program makes this selection, unless that needs the list of its tests.
+    pub(crate) fn filters(&self) -> Option<Vec<&'static str>> {
+        match self {
+            Selection::All => Some(Vec::new()),
+            Selection::WithoutLong => Some(long_tests::filters().flat_map(|filter| ["--skip", filter]).collect()),
+            Selection::OnlyLong => Some(long_tests::filters().collect()),
+            Selection::NotPassed(_) | Selection::Slow(_) => None,
+        }
+    }
+
     /// `name` is that of a test program and a test, such as `compat pop::a`, or that of a step, such as `step failover`.
     pub(crate) fn includes(&self, name: &str, speed: Speed) -> bool {
         match self {
             Selection::All => true,
+            Selection::WithoutLong => !Selection::OnlyLong.includes(name, speed),
+            Selection::OnlyLong => long_tests::filters().any(|filter| name.contains(filter)),
             Selection::NotPassed(results) => !results.has_passed(name),
             Selection::Slow(filters) => speed == Speed::Slow && filters.iter().any(|filter| name.contains(filter)),
         }
@@ -148,6 +169,25 @@ mod tests {
         for path in ["remoting/src/lib.rs", "broker/src/wiring/parts.rs", "broker/tests/common/mod.rs", "Cargo.lock"] {
             assert!(selects(path, "compat any"), "{path}");
         }
+    }
+
+    /// This test program stands for all others. It has no long test, and this module's filter is added as one.
+    #[test]
+    fn a_test_program_runs_each_test_in_exactly_one_part() {
+        let list = |arguments: &[&str]| {
+            let text = output(program(std::env::current_exe().unwrap().as_ref()).arg("--list").args(arguments));
+            text.unwrap().lines().filter(|line| line.ends_with(": test")).count()
+        };
+        let quick = list(&[Selection::WithoutLong.filters().unwrap(), vec!["--skip", "selection::"]].concat());
+        let long = list(&[Selection::OnlyLong.filters().unwrap(), vec!["selection::"]].concat());
+        assert!(quick > 0 && long > 0);
+        assert_eq!(quick + long, list(&Selection::All.filters().unwrap()));
+    }
+
+    #[test]
+    fn every_run_has_the_core_scenarios_of_the_java_client() {
+        let name = "compat scenarios::core_scenarios_with_the_5_5_0_client";
+        assert!(Selection::WithoutLong.includes(name, Speed::Quick));
     }
 
     #[test]

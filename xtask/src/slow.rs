@@ -1,4 +1,5 @@
 //! Adds the tests with `#[ignore = "slow"]` to a test program at the full level. Other ignored tests stay out.
+//! The current selection applies at both levels.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, ExitStatus};
@@ -12,8 +13,6 @@ use crate::{panics, results};
 
 /// The task in which cargo starts this program for a test program whose output goes to the terminal.
 pub(crate) const TASK: &str = "run-with-slow-tests";
-/// The task of [`run_unless_compat`].
-pub(crate) const UNIT_TASK: &str = "run-test-program";
 /// No test has this name.
 pub(crate) const NO_TEST: &str = "no test";
 /// A process that a test has left behind can keep the output open.
@@ -23,11 +22,6 @@ const PIPE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) fn run(arguments: &[String]) -> Result<bool, String> {
     let (program, arguments) = arguments.split_first().ok_or("a test program is missing")?;
     run_and_keep_output(command(program, arguments)?).map(|(status, _)| status.success())
-}
-
-/// As [`run`], but leaves the compatibility tests to their own step.
-pub(crate) fn run_unless_compat(arguments: &[String]) -> Result<bool, String> {
-    if arguments.first().is_some_and(|program| program.contains("/deps/compat-")) { Ok(true) } else { run(arguments) }
 }
 
 /// Runs tests with their output on the terminal, and notes their panics if they fail.
@@ -63,7 +57,8 @@ pub(crate) fn run_and_keep_output(mut command: Command) -> Result<(ExitStatus, S
 /// Returns the command that runs a test program at the current level.
 fn command(program: &str, arguments: &[String]) -> Result<Command, String> {
     let mut command = Command::new(program);
-    command.args(arguments);
+    let selection = Selection::current();
+    command.args(arguments).args(selection.filters().unwrap_or_default());
     if Level::current() == Level::Default || arguments.iter().any(|argument| argument.ends_with("-ignored")) {
         return Ok(command);
     }
@@ -74,8 +69,7 @@ fn command(program: &str, arguments: &[String]) -> Result<Command, String> {
         let report = output(Command::new(program).args(["--color=never", "--exact"]).args(&ignored))?;
         command.arg("--include-ignored").args(not_slow(&ignored, &report)?.iter().flat_map(|name| ["--skip", name]));
     }
-    let selection = Selection::current();
-    if !matches!(selection, Selection::All) {
+    if selection.filters().is_none() {
         let all = output(Command::new(program).arg("--list"))?;
         let speed = |name: &str| if ignored.contains(&name) { Speed::Slow } else { Speed::Quick };
         let names = all.lines().filter_map(|line| line.strip_suffix(": test"));

@@ -1,11 +1,12 @@
-//! The steps of `cargo xtask test`.
+//! The steps of `cargo xtask test` and `cargo xtask lint`.
 
 use std::fs;
 use std::process::Command;
 use std::time::Instant;
 
-use crate::cargo::{binaries_dir, built, cargo, run, target};
+use crate::cargo::{ALL_TARGETS, binaries_dir, built, cargo, run, target};
 use crate::level::Level;
+use crate::requirements::Requirement::{self, Conda, Optional, Required};
 use crate::selection::{Selection, Speed};
 use crate::{
     browser, child, conda, docs, file_systems, go, java, licences, load_balancers, namespaces, nextest, node,
@@ -15,28 +16,51 @@ use crate::{
 /// The test program with the compatibility tests. The step `compat` runs it, `unit` runs all others.
 const COMPAT: &str = "compat";
 
-/// A step of `cargo xtask test`.
+/// The command that a step belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Test,
+    Lint,
+}
+
+impl Purpose {
+    pub(crate) const ALL: &[Purpose] = &[Purpose::Test, Purpose::Lint];
+}
+
+/// A step of `cargo xtask test` or `cargo xtask lint`.
 pub(crate) struct Step {
     pub(crate) name: &'static str,
     /// Its description in the list of steps.
     pub(crate) about: &'static str,
+    pub(crate) purpose: Purpose,
     /// The lowest level at which it runs without being named.
     pub(crate) level: Level,
     /// Steps that must pass first, if their level is included.
     pub(crate) needs: &'static [&'static str],
+    /// A run names those that are missing before its first step.
+    pub(crate) requirements: &'static [Requirement],
     /// Installs the tools without which the step is skipped.
     pub(crate) install: fn() -> Result<(), String>,
     /// Runs the step. Only the step `compat` uses the arguments of the command line.
     pub(crate) run: fn(&[String]) -> Result<(), String>,
 }
 
-const fn step(name: &'static str, about: &'static str, run: fn(&[String]) -> Result<(), String>) -> Step {
-    Step { name, about, level: Level::Default, needs: &[], install: || Ok(()), run }
+pub(crate) const fn step(name: &'static str, about: &'static str, run: fn(&[String]) -> Result<(), String>) -> Step {
+    let (purpose, level) = (Purpose::Test, Level::Default);
+    Step { name, about, purpose, level, needs: &[], requirements: &[], install: || Ok(()), run }
+}
+
+const fn lint(name: &'static str, about: &'static str, run: fn(&[String]) -> Result<(), String>) -> Step {
+    Step { purpose: Purpose::Lint, ..step(name, about, run) }
 }
 
 impl Step {
     const fn after(self, needs: &'static [&'static str]) -> Step {
         Step { needs, ..self }
+    }
+
+    const fn requiring(self, requirements: &'static [Requirement]) -> Step {
+        Step { requirements, ..self }
     }
 
     const fn with_tools(self, install: fn() -> Result<(), String>) -> Step {
@@ -51,46 +75,59 @@ impl Step {
 /// All steps.
 pub(crate) const STEPS: &[Step] =
     &[
-        step("format", "the code is formatted with rustfmt", format),
-        step("licences", "every dependency's licence is in deny.toml", check_licences),
-        step("shell", "ShellCheck on all shell scripts; installs it if need be", shell::check)
+        lint("format", "the code is formatted with rustfmt", format),
+        lint("licences", "every dependency's licence is in deny.toml", check_licences),
+        lint("shell", "ShellCheck on all shell scripts; installs it if need be", shell::check)
+            .requiring(&[Optional(&shell::TOOLS)])
             .with_tools(|| shell::TOOLS.provide()),
-        step("workflows", "actionlint on the workflows of GitHub Actions; installs it if need be", workflows::check)
+        lint("workflows", "actionlint on the workflows of GitHub Actions; installs it if need be", workflows::check)
+            .requiring(&[Conda(&conda::ACTIONLINT)])
             .with_tools(workflows::install),
-        step("clippy", "clippy reports no warnings", clippy),
-        step("docs", "rustdoc reports no warnings", docs::check),
+        lint("clippy", "clippy reports no warnings", clippy),
+        lint("docs", "rustdoc reports no warnings", docs::check),
         step("binaries", "builds the programs that the next steps run", binaries),
-        step("api", "the public Rust API is compatible with each release", docs::check_api)
+        lint("api", "the public Rust API is compatible with each release", docs::check_api)
             .after(&["docs", "binaries"]),
-        step("load-balancers", "downloads HAProxy and nginx if need be", load_balancers::provide).full_only(),
+        step("load-balancers", "downloads HAProxy and nginx if need be", load_balancers::provide)
+            .requiring(&[Required(&load_balancers::TOOLS)])
+            .full_only(),
         step("s3", "installs SeaweedFS and MinIO if need be; needs micromamba", |_| {
             conda::SEAWEEDFS.provide().and_then(|_| conda::MINIO.provide()).map(drop)
         })
+        .requiring(&[Conda(&conda::SEAWEEDFS), Conda(&conda::MINIO)])
         .full_only(),
-        step("unit", "unit, property, model and golden tests of all crates", unit).after(&[
-            "binaries",
-            "load-balancers",
-            "s3",
-        ]),
+        step("unit", "unit, property, model and golden tests of all crates", unit)
+            .requiring(&[Optional(&file_systems::TOOLS), Conda(&conda::NEXTEST)])
+            .after(&["binaries", "load-balancers", "s3"]),
         step("fuzz", "the corpus under a memory limit; --full adds half a minute of mutations", fuzz)
             .after(&["binaries"]),
         step("simulation", "brokers and controller over a bad network", simulate).after(&["binaries"]),
         step("failover", "kills, freezes and partitions a replica group; installs nftables, needs root", failover)
+            .requiring(&[Optional(&namespaces::TOOLS), Optional(&file_systems::TOOLS)])
             .with_tools(|| namespaces::TOOLS.provide().and_then(|()| file_systems::TOOLS.provide()))
             .after(&["binaries"])
             .full_only(),
-        step("java", "builds the Java programs; installs JDK and Maven if need be", java::build),
-        step("go", "vets the Go programs; installs Go if need be", go::check).with_tools(go::install),
-        step("python", "ruff and mypy on the Python programs; installs the SDK, and Python if need be", python::check)
+        step("java", "builds the Java programs; installs JDK and Maven if need be", java::build)
+            .requiring(&[Required(&java::TOOLS)]),
+        lint("go", "vets the Go programs; installs Go if need be", go::check)
+            .requiring(&[Optional(&go::TOOLS)])
+            .with_tools(go::install),
+        lint("python", "ruff and mypy on the Python programs; installs the SDK, and Python if need be", python::check)
+            .requiring(&[Optional(&python::TOOLS)])
             .with_tools(python::install),
-        step(
+        lint(
             "node",
             "ESLint and tsc on the JavaScript programs; installs the SDK, and Node.js if need be",
             node::check,
         )
+        .requiring(&[Optional(&node::TOOLS)])
         .with_tools(node::install),
-        step("browser", "installs Chromium and its driver if need be", browser::provide).full_only(),
-        step("prometheus", "downloads Prometheus if need be", prometheus::provide).full_only(),
+        step("browser", "installs Chromium and its driver if need be", browser::provide)
+            .requiring(&[Required(&browser::TOOLS)])
+            .full_only(),
+        step("prometheus", "downloads Prometheus if need be", prometheus::provide)
+            .requiring(&[Required(&prometheus::TOOLS)])
+            .full_only(),
         step("compat", "official clients, examples, mqadmin and recorded sessions against the binaries", compat)
             .after(&["binaries", "java", "go", "python", "node", "browser", "prometheus", "load-balancers", "s3"]),
     ];
@@ -100,16 +137,28 @@ pub(crate) const STEPS: &[Step] =
 pub(crate) const BACKGROUND: &[&str] =
     &["java", "go", "python", "node", "browser", "prometheus", "shell", "workflows", "api", "simulation", "fuzz"];
 
-/// Returns the named steps and those that they need, in order; all steps of the level for an empty list.
-pub(crate) fn choose(names: &[impl AsRef<str>], level: Level) -> Result<Vec<&'static Step>, String> {
+/// Returns the named steps and those that they need, in order; an empty list names all steps of the level that have
+/// one of the purposes. The needs of a test include linters only if that purpose is given, as the full level does.
+pub(crate) fn choose(
+    names: &[impl AsRef<str>],
+    level: Level,
+    purposes: &[Purpose],
+) -> Result<Vec<&'static Step>, String> {
     let names: Vec<&str> = names.iter().map(AsRef::as_ref).collect();
     if let Some(name) = names.iter().find(|name| !STEPS.iter().any(|step| step.name == **name)) {
         return Err(format!("no step is called {name}; the steps are\n{}", list()));
     }
-    let named = |step: &Step| names.contains(&step.name);
+    let is_wanted = |step: &Step| match names.is_empty() {
+        true => step.level <= level && purposes.contains(&step.purpose),
+        false => names.contains(&step.name),
+    };
     // Needs are one level deep, and a needed step comes first.
-    let needed = |step: &Step| STEPS.iter().any(|other| named(other) && other.needs.contains(&step.name));
-    Ok(STEPS.iter().filter(|step| named(step) || (step.level <= level && (names.is_empty() || needed(step)))).collect())
+    let is_needed_by = |step: &Step, other: &Step| {
+        let has_purpose = other.purpose == Purpose::Lint || purposes.contains(&step.purpose);
+        other.needs.contains(&step.name) && step.level <= level && has_purpose
+    };
+    let is_needed = |step: &Step| STEPS.iter().any(|other| is_wanted(other) && is_needed_by(step, other));
+    Ok(STEPS.iter().filter(|step| is_wanted(step) || is_needed(step)).collect())
 }
 
 /// Removes the steps that a selection omits. The steps with tests, and those that they need, always stay.
@@ -125,7 +174,11 @@ pub(crate) fn selected(mut steps: Vec<&'static Step>, selection: &Selection) -> 
 
 /// Returns a line with name and description for each step.
 pub(crate) fn list() -> String {
-    let mark = |step: &Step| if step.level == Level::Full { "(--full) " } else { "" };
+    let mark = |step: &Step| match (step.purpose, step.level) {
+        (Purpose::Lint, _) => "(lint) ",
+        (Purpose::Test, Level::Full) => "(--full) ",
+        (Purpose::Test, Level::Default) => "",
+    };
     STEPS.iter().map(|step| format!("  {:<10} {}{}\n", step.name, mark(step), step.about)).collect()
 }
 
@@ -138,7 +191,7 @@ fn check_licences(_: &[String]) -> Result<(), String> {
 }
 
 fn clippy(_: &[String]) -> Result<(), String> {
-    run(cargo().args(["clippy", "--locked", "--workspace", "--all-targets", "--", "-D", "warnings"]))
+    run(cargo().args(["clippy", "--locked"]).args(ALL_TARGETS).args(["--", "-D", "warnings"]))
 }
 
 /// Returns a command of cargo for all packages. The steps with tests use the same packages and so the same features,
@@ -188,7 +241,7 @@ fn unit(_: &[String]) -> Result<(), String> {
         Err(reason) => {
             println!("{reason}\nThe tests run with cargo test instead, which has no timeouts.");
             let mut command = cargo_for_all("test");
-            command.args(["--tests", "--no-fail-fast"]).args(child::as_runner(slow::UNIT_TASK)?);
+            command.args(["--tests", "--no-fail-fast"]).args(child::as_runner(slow::TASK)?);
             run(command.env("RUST_TEST_THREADS", threads).env("FERROMQ_BIN_DIR", binaries_dir()))
         }
     };
@@ -241,7 +294,7 @@ mod tests {
     use super::*;
 
     fn names(chosen: &[&str], level: Level) -> Vec<&'static str> {
-        choose(chosen, level).unwrap().iter().map(|step| step.name).collect()
+        choose(chosen, level, Purpose::ALL).unwrap().iter().map(|step| step.name).collect()
     }
 
     #[test]
@@ -265,13 +318,13 @@ mod tests {
         let passed =
             STEPS.iter().filter(|step| step.name != "api").map(|step| format!("passed c t step {}\n", step.name));
         let selection = Selection::NotPassed(crate::results::Results::parse(&passed.collect::<String>()));
-        let steps = selected(choose(&["format", "api"], Level::Full).unwrap(), &selection);
+        let steps = selected(choose(&["format", "api"], Level::Full, Purpose::ALL).unwrap(), &selection);
         assert_eq!(steps.iter().map(|step| step.name).collect::<Vec<_>>(), ["docs", "binaries", "api"]);
     }
 
     #[test]
     fn an_unknown_step_is_refused_with_the_list() {
-        let error = choose(&["lint"], Level::Default).err().unwrap();
+        let error = choose(&["lint"], Level::Default, Purpose::ALL).err().unwrap();
         assert!(error.contains("lint") && error.contains("clippy"), "{error}");
     }
 

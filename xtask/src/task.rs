@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use crate::cargo::{self, cargo, run, target};
+use crate::cargo::{self, ALL_TARGETS, cargo, run, target};
 use crate::child::{self, Priority, Usage, Variables};
 use crate::level::Level;
 use crate::steps::{self, BACKGROUND, Step};
-use crate::{panics, skips, times};
+use crate::{panics, requirements, skips, times};
 
 /// The result of a step.
 enum End {
@@ -31,9 +31,15 @@ impl End {
 }
 
 /// Runs all steps, even after a failure, and prints a table and the slowest parts at the end. Returns true if all
-/// passed.
-pub(crate) fn run_all(steps: &[&Step], level: Level, arguments: &[String], variables: &Variables) -> bool {
+/// passed. Runs no step if a required tool is missing and cannot be installed.
+pub(crate) fn run_all(
+    steps: &[&Step],
+    level: Level,
+    arguments: &[String],
+    variables: &Variables,
+) -> Result<bool, String> {
     let start = Instant::now();
+    let variables = &Vec::from_iter(variables.iter().cloned().chain(requirements::check(steps)?));
     panics::take();
     skips::take();
     let ends = schedule(steps, |step, priority| {
@@ -48,7 +54,7 @@ pub(crate) fn run_all(steps: &[&Step], level: Level, arguments: &[String], varia
     if let Some(panics) = panics::take() {
         print!("\nThe first panics:\n{panics}");
     }
-    ends.iter().all(|(_, end)| end.has_passed())
+    Ok(ends.iter().all(|(_, end)| end.has_passed()))
 }
 
 /// Runs each step after those that it needs. Together with others, the steps of [`BACKGROUND`] run beside them.
@@ -103,15 +109,15 @@ fn seconds(time: Duration) -> String {
 /// Applies clippy's suggestions and formats the code. Returns true if both worked.
 pub(crate) fn fix() -> bool {
     // Clippy runs first, because its suggestions are not formatted.
-    let clippy =
-        report(cargo().args(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty", "--allow-staged"]));
+    let clippy = report(cargo().args(["clippy", "--fix", "--allow-dirty", "--allow-staged"]).args(ALL_TARGETS));
     report(cargo().args(["fmt", "--all"])) && clippy
 }
 
 /// Builds the binaries, and runs a program of the package `compat-tests`. Returns true if it succeeded.
 pub(crate) fn program(name: &str, arguments: &[String]) -> bool {
     let programs = target().join("release");
-    report(cargo().args(["build", "--release", "--workspace", "--exclude", "fuzz", "--exclude", "simulation"]))
+    let excluded = ["--exclude=fuzz", "--exclude=simulation", "--exclude=test-features"];
+    report(cargo().args(["build", "--release", "--workspace"]).args(excluded))
         && report(cargo::program(programs.join(name).as_os_str()).args(arguments).env("FERROMQ_BIN_DIR", &programs))
 }
 
@@ -141,8 +147,7 @@ fn report(command: &mut std::process::Command) -> bool {
 mod tests {
     use super::*;
 
-    const GOOD: Step =
-        Step { name: "good", about: "", level: Level::Default, needs: &[], install: || Ok(()), run: |_| Ok(()) };
+    const GOOD: Step = steps::step("good", "", |_| Ok(()));
     const BAD: Step = Step { name: "bad", run: |_| Err("it broke".into()), ..GOOD };
     const NEEDY: Step = Step { name: "needy", needs: &["bad"], ..GOOD };
 
