@@ -22,11 +22,13 @@ pub(crate) struct Banner<'a> {
     pub(crate) cluster: &'a str,
     /// The directory of the store.
     pub(crate) store: &'a Path,
+    /// The path of this program if it is a debug build, which is usually not on the PATH.
+    pub(crate) debug_program: Option<&'a Path>,
 }
 
 impl std::fmt::Display for Banner<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { namesrv, broker, listeners, source, proxy, console, name, cluster, store } = self;
+        let Self { namesrv, broker, listeners, source, proxy, console, name, cluster, store, debug_program } = self;
         writeln!(f, "FerroMQ {}\n", env!("CARGO_PKG_VERSION"))?;
         writeln!(f, "  name server  {namesrv}")?;
         writeln!(f, "  broker       {broker} ({name} in {cluster})")?;
@@ -42,15 +44,20 @@ impl std::fmt::Display for Banner<'_> {
             writeln!(f, "  web console  {url}")?;
         }
         writeln!(f, "  store        {}\n", store.display())?;
+        if debug_program.is_some() {
+            writeln!(f, "This build is not optimized, so it is not for measurements. To install the fast one:")?;
+            writeln!(f, "  cargo install --locked --path ferromq\n")?;
+        }
+        let program = debug_program.unwrap_or(Path::new("ferromq")).display();
         writeln!(f, "Three things to try:")?;
         if let Some(source) = source {
-            writeln!(f, "  ferromq admin compare -n '{source}' -b {name} --with {namesrv}")?;
-            writeln!(f, "  ferromq admin tail -n {namesrv} -t TOPIC")?;
+            writeln!(f, "  {program} admin compare -n '{source}' -b {name} --with {namesrv}")?;
+            writeln!(f, "  {program} admin tail -n {namesrv} -t TOPIC")?;
         } else {
-            writeln!(f, "  echo hello | ferromq admin produce -n {namesrv} -t Greetings")?;
-            writeln!(f, "  ferromq admin tail -n {namesrv} -t Greetings")?;
+            writeln!(f, "  echo hello | {program} admin produce -n {namesrv} -t Greetings")?;
+            writeln!(f, "  {program} admin tail -n {namesrv} -t Greetings")?;
         }
-        writeln!(f, "  ferromq admin doctor -n {namesrv}\n")?;
+        writeln!(f, "  {program} admin doctor -n {namesrv}\n")?;
         writeln!(f, "Ctrl-C stops it.")
     }
 }
@@ -62,7 +69,7 @@ mod tests {
     #[test]
     fn it_names_the_addresses_the_store_and_three_commands() {
         let store = Path::new("/data");
-        let banner = Banner {
+        let mut banner = Banner {
             namesrv: "127.0.0.1:9876",
             broker: "10.0.0.9:10911",
             listeners: &[],
@@ -72,11 +79,16 @@ mod tests {
             name: "b",
             cluster: "DefaultCluster",
             store,
+            debug_program: None,
         };
         let text = banner.to_string();
         for part in ["127.0.0.1:9876", "gRPC         10.0.0.9:10911", "/data", "doctor", "web console  http://"] {
             assert!(text.contains(part), "{part} in {text}");
         }
         assert_eq!(text.lines().filter(|line| line.contains("ferromq admin ")).count(), 3);
+        assert!(!text.contains("not optimized"), "{text}");
+
+        banner.debug_program = Some(Path::new("target/debug/ferromq"));
+        assert_eq!(banner.to_string().matches(" target/debug/ferromq admin ").count(), 3);
     }
 }

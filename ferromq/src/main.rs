@@ -91,6 +91,7 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
     };
 
     let identity = &broker.parts().identity;
+    let debug_program = std::env::args_os().next().filter(|_| cfg!(debug_assertions));
     let banner = Banner {
         namesrv: name_servers.split(';').next().unwrap_or_default(),
         broker: &identity.addr,
@@ -101,6 +102,7 @@ async fn serve(mut setups: Setups, topics: &[StartupTopic], output: &Lines) -> R
         name: &identity.name,
         cluster: &identity.cluster,
         store: &absolute(&store),
+        debug_program: debug_program.as_deref().map(Path::new),
     };
     // Scripts and Testcontainers wait for these lines, so both come when everything is ready.
     program::announce(output, &namesrv::cli::boot_line(&namesrv, &setups.namesrv.netty_server.bind_address));

@@ -478,6 +478,15 @@ fn it_prints_the_startup_lines_of_both_servers() {
 }
 
 #[test]
+fn only_a_debug_build_says_that_it_is_not_for_measurements() {
+    let dir = tempfile::tempdir().unwrap();
+    let banner = Ferromq::start(dir.path()).banner.clone();
+    for part in ["not for measurements", "cargo install --locked --path ferromq"] {
+        assert_eq!(banner.contains(part), cfg!(debug_assertions), "{part} in {banner}");
+    }
+}
+
+#[test]
 fn a_store_keeps_its_broker_name_unless_another_one_is_configured() {
     let dir = tempfile::tempdir().unwrap();
     let host_name = config::environment::broker_name();
