@@ -19,7 +19,7 @@ fn each_example_sends_and_receives() {
     let (namesrv, broker) = (ports::broker_port(), ports::broker_port());
     let mut command = Command::new(binaries::binary("ferromq"));
     command.args(["--namesrv-port", &namesrv.to_string(), "--listen-port", &broker.to_string()]);
-    let flags = commands("Examples")[0].strip_prefix("cargo run --release -- ").expect("the server's command");
+    let flags = commands("Examples")[0].strip_prefix("cargo run -- ").expect("the server's command");
     command.args(flags.split(' ')).current_dir(scratch.path());
     let mut server = Process::start("ferromq", command, &scratch.join("ferromq.log"));
     server.wait_for_output("Ctrl-C stops it");
