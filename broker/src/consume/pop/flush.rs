@@ -53,16 +53,15 @@ impl Popper {
             && !is_shared
             && !self.parts.sender.waits_for_safety();
         state.in_flight.insert(id, batch);
-        if !can_buffer {
-            match self.flush_batches(queue, state, FlushScope::All) {
-                // Ordinary queues are served on a full disk too.
-                Err(_) if is_shared && has_room => {}
-                written => {
-                    return written.inspect_err(|_| {
-                        state.in_flight.roll_back();
-                        self.dirty.batches.fetch_sub(1, Ordering::Relaxed);
-                    });
-                }
+        match (!can_buffer).then(|| self.flush_batches(queue, state, FlushScope::All)) {
+            None => {}
+            Some(Ok(durable)) => return Ok(durable),
+            // Ordinary queues are served on a full disk too.
+            Some(Err(_)) if is_shared && has_room => {}
+            Some(Err(refusal)) => {
+                state.in_flight.roll_back();
+                self.dirty.batches.fetch_sub(1, Ordering::Relaxed);
+                return Err(refusal);
             }
         }
         self.mark_dirty(queue, state);

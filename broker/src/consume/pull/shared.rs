@@ -21,7 +21,7 @@ use crate::access::clients::{ClientThreading, RequestedStart};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::Popper;
 use crate::consume::pop::shared::{GroupTopic, PullResponder, Pulled, SharedPull};
-use crate::consume::shared_groups::{Alignment, ConsumedQueue, Member, Service, SharedGroups};
+use crate::consume::shared_groups::{ConsumedQueue, Member, PullAlignment, Service, SharedGroups};
 use crate::metadata::tables::topics::Topic;
 use crate::produce::send::Durable;
 
@@ -143,12 +143,12 @@ impl Puller {
     ) -> Option<Outcome> {
         let queue = pull.queue();
         match groups.former_members.align(cx.conn(), queue, pull.request.offset, || self.committed_offset(queue)) {
-            Alignment::Served { min_commit } => {
+            PullAlignment::Served { min_commit } => {
                 commit.take_if(|offset| *offset < min_commit);
                 None
             }
-            Alignment::Forward(offset) => Some(reply(&pull.pull_again(offset)).into()),
-            Alignment::Restart(offset) => Some(reply(&Page::reset(pull.checked, offset)).into()),
+            PullAlignment::Forward(offset) => Some(reply(&pull.pull_again(offset)).into()),
+            PullAlignment::Restart(offset) => Some(reply(&Page::reset(pull.checked, offset)).into()),
         }
     }
 

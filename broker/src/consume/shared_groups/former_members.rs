@@ -50,7 +50,7 @@ struct FormerMember {
 
 /// Says what happens to an ordinary pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Alignment {
+pub(crate) enum PullAlignment {
     /// It is served, and only a commit from this offset on counts.
     Served { min_commit: i64 },
     /// The client continues at this later offset.
@@ -130,23 +130,23 @@ impl FormerMembers {
         queue: ConsumedQueue<'_>,
         offset: i64,
         committed: impl FnOnce() -> Option<i64>,
-    ) -> Alignment {
-        let Some(member) = self.find(queue.group, conn) else { return Alignment::Served { min_commit: i64::MIN } };
+    ) -> PullAlignment {
+        let Some(member) = self.find(queue.group, conn) else { return PullAlignment::Served { min_commit: i64::MIN } };
         let mut member = member.lock();
         member.is_main = true;
         let key = (queue.topic.into(), queue.queue_id);
         if let Some((first_pull, _)) = member.first_pulls.get_mut(&key) {
             // The client moves back if its topic is created again.
             *first_pull = offset.min(*first_pull);
-            return Alignment::Served { min_commit: *first_pull };
+            return PullAlignment::Served { min_commit: *first_pull };
         }
         // Go's client commits -1 for a queue that it has not read.
         match committed().filter(|offset| *offset >= 0) {
-            Some(committed) if offset < committed => Alignment::Forward(committed),
-            Some(committed) if offset > committed => Alignment::Restart(committed),
+            Some(committed) if offset < committed => PullAlignment::Forward(committed),
+            Some(committed) if offset > committed => PullAlignment::Restart(committed),
             _ => {
                 member.first_pulls.insert(key, (offset, MEMBERS.reserve(ENTRY_BYTES + queue.topic.len())));
-                Alignment::Served { min_commit: offset }
+                PullAlignment::Served { min_commit: offset }
             }
         }
     }

@@ -25,8 +25,8 @@ use remoting::attributes::has_shared_queues;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::server::{ConnHandle, Protocol};
 
-pub(crate) use self::former_members::Alignment;
 use self::former_members::FormerMembers;
+pub(crate) use self::former_members::PullAlignment;
 pub(crate) use self::member::Member;
 use self::member::Origin;
 pub(crate) use self::postponed_deletions::DeletionScope;

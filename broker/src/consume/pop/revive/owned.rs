@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::open::{ACK_GRACE_MILLIS, Expired};
-use super::shared::Handover;
+use super::shared::RetryHandover;
 use crate::base::limits::{self, Reservation};
 use crate::consume::pop::MEMORY;
 use crate::consume::pop::record::{Ack, CheckPoint};
@@ -35,7 +35,7 @@ pub struct Owned {
     pub log_end: Option<u64>,
     pub renewal: Arc<Renewal>,
     /// It exists only for a queue that is no longer shared.
-    handover: Option<Box<Handover>>,
+    handover: Option<Box<RetryHandover>>,
     key: String,
     _memory: Reservation,
 }
@@ -68,7 +68,7 @@ impl OwnedCheckpoints {
     }
 
     /// Returns the state of the checkpoint `at`, whose lease has ended.
-    pub(super) fn handover(&mut self, at: i64) -> Option<&mut Handover> {
+    pub(super) fn handover(&mut self, at: i64) -> Option<&mut RetryHandover> {
         Some(self.points.get_mut(&at)?.handover.get_or_insert_default())
     }
 

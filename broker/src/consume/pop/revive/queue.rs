@@ -11,7 +11,7 @@ use store::{All, Queue, ReadRequest, ReadResult, Store};
 use super::open::{Expired, OpenCheckPoints};
 use super::owned::OwnedCheckpoints;
 use super::retry::{Retried, Retry};
-use super::shared::Phase;
+use super::shared::RevivalPhase;
 use crate::base::message::properties::Known;
 use crate::base::names;
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
@@ -92,7 +92,7 @@ impl ReviveQueue {
         self.revive_all(&overdue, tools);
         for batch in self.owned.expired(now, tools.popper.owners.generation()).chunks(PREFETCHED_CHECKPOINTS) {
             prefetch(batch.iter().map(|(_, expired)| expired), tools);
-            batch.iter().for_each(|(at, expired)| self.release(*at, expired, Phase::Running, tools));
+            batch.iter().for_each(|(at, expired)| self.release(*at, expired, RevivalPhase::Running, tools));
         }
         self.commit(tools);
     }
@@ -102,7 +102,7 @@ impl ReviveQueue {
         let soon = Timestamp::now() + Duration::from_secs(1);
         for (at, expired) in self.owned.expired(soon.0, tools.popper.owners.generation()) {
             if self.owned.renewal(at).is_some_and(|renewal| renewal.lease.is_some()) {
-                self.release(at, &expired, Phase::Stopping, tools);
+                self.release(at, &expired, RevivalPhase::Stopping, tools);
             }
         }
     }
@@ -240,7 +240,7 @@ impl ReviveQueue {
     }
 
     /// Delivers the messages of a checkpoint again whose renewal has ended. Failures are tried again in the next turn.
-    fn release(&mut self, at: i64, expired: &Expired, phase: Phase, tools: &mut Tools<'_>) {
+    fn release(&mut self, at: i64, expired: &Expired, phase: RevivalPhase, tools: &mut Tools<'_>) {
         let is_shared = self.owned.renewal(at).is_some_and(|renewal| renewal.lease.is_some());
         let done = unless_deleted(expired, tools, |tools| {
             if !is_shared || !tools.popper.owns(&expired.point) {

@@ -20,7 +20,7 @@ const MAX_SHUTDOWN_TIME: Duration = Duration::from_secs(30);
 
 /// Says whether the revival gets another turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum RevivalPhase {
     Running,
     Stopping,
 }
@@ -30,7 +30,7 @@ pub(super) enum Phase {
 /// A message is copied when all members want it, so that it reaches no other subscriber. It stays in its checkpoint until the
 /// group has committed the copy, because `deleteSubGroup` deletes the retry topic.
 #[derive(Debug, Default)]
-pub(super) struct Handover {
+pub(super) struct RetryHandover {
     /// The group last had members at this time.
     members_seen_at: Option<Instant>,
     copies: Option<Copies>,
@@ -69,7 +69,7 @@ fn copy_failed_message(message: &FailedMessage, tools: &mut Tools<'_>) -> Retrie
     retried
 }
 
-impl Handover {
+impl RetryHandover {
     /// Returns the offsets whose copies the group has committed, which may be none. It returns `None` if no copies exist.
     pub(super) fn take_consumed(&mut self, group: &str, offsets: &Offsets) -> Option<Vec<i64>> {
         let copies = self.copies.take()?;
@@ -87,7 +87,7 @@ impl Handover {
         expired: &Expired,
         readers: &RetryReaders,
         skipped_before: i64,
-        phase: Phase,
+        phase: RevivalPhase,
         tools: &mut Tools<'_>,
     ) -> Vec<i64> {
         if !readers.is_empty() {
@@ -125,7 +125,7 @@ impl Handover {
 
     /// A shutdown may precede a rollback to Java, which would not deliver the messages. But it also closes the connections of
     /// members that have not wanted them, and those return after a restart.
-    fn copies_without_members(&self, phase: Phase) -> bool {
-        phase == Phase::Stopping && self.members_seen_at.is_none_or(|time| time.elapsed() > MAX_SHUTDOWN_TIME)
+    fn copies_without_members(&self, phase: RevivalPhase) -> bool {
+        phase == RevivalPhase::Stopping && self.members_seen_at.is_none_or(|time| time.elapsed() > MAX_SHUTDOWN_TIME)
     }
 }

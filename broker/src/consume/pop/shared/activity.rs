@@ -14,7 +14,7 @@ const REORDERING_MARGIN: Duration = Duration::from_secs(1);
 const MAX_SUSPECT_DELAY: Duration = Duration::from_secs(2);
 
 /// See the module documentation.
-pub(super) struct Activity {
+pub(super) struct MemberActivity {
     pub(super) last_ack: Instant,
     /// The latest delivery time of an acknowledged message.
     pub(super) newest_acked: Option<Instant>,
@@ -32,11 +32,11 @@ pub(super) struct SuspectSlot {
     _expires_at: Arc<Instant>,
 }
 
-impl Default for Activity {
-    fn default() -> Activity {
+impl Default for MemberActivity {
+    fn default() -> MemberActivity {
         let now = Instant::now();
         let share = f64::from(RandomState::new().hash_one(()) as u32) / f64::from(u32::MAX);
-        Activity {
+        MemberActivity {
             last_ack: now,
             newest_acked: None,
             is_stuck: false,
@@ -47,7 +47,7 @@ impl Default for Activity {
     }
 }
 
-impl Activity {
+impl MemberActivity {
     pub(super) fn note_ack(&mut self, delivered_at: Instant, now: Instant) {
         self.last_ack = now;
         self.newest_acked = self.newest_acked.max(Some(delivered_at));

@@ -17,23 +17,23 @@ pub(crate) struct Audience {
     /// The filter of the pull. It matches all messages if the pull has preceded its heartbeat.
     requested: Filter,
     /// The last known subscriptions of the member that pulls.
-    own: Option<Interest>,
+    own: Option<TopicInterest>,
     /// The distinct subscriptions of all members. The list is empty if they agree.
-    all: Vec<Interest>,
-    /// This number changes whenever a [`Demand`] may change.
+    all: Vec<TopicInterest>,
+    /// This number changes whenever a [`MessageDemand`] may change.
     pub(super) version: u64,
 }
 
 /// Says who wants a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Demand {
+pub(super) enum MessageDemand {
     ThisMember,
     OtherMembers,
     Nobody,
 }
 
 /// What one member wants of a topic. For the group's retry topic, it has a filter for each original topic.
-pub(super) struct Interest {
+pub(super) struct TopicInterest {
     filters: Vec<(Arc<SubscriptionData>, Filter)>,
     is_for_retries: bool,
 }
@@ -60,9 +60,9 @@ impl Audience {
         members: &[SubscriptionList],
     ) -> Result<Audience, LimitExceeded> {
         let is_for_retries = names::group_of_retry_topic(place.topic) == Some(place.group);
-        let mut all: Vec<Interest> = Vec::new();
+        let mut all: Vec<TopicInterest> = Vec::new();
         for subscriptions in members {
-            let interest = Interest::new(filters, place, subscriptions, is_for_retries)?;
+            let interest = TopicInterest::new(filters, place, subscriptions, is_for_retries)?;
             if !interest.filters.is_empty() && !all.iter().any(|known| known.equals(&interest)) {
                 all.push(interest);
             }
@@ -70,7 +70,7 @@ impl Audience {
         if all.len() < 2 {
             return Ok(self);
         }
-        let own = own.map(|own| Interest::new(filters, place, own, is_for_retries)).transpose()?;
+        let own = own.map(|own| TopicInterest::new(filters, place, own, is_for_retries)).transpose()?;
         Ok(Audience { own: own.filter(|own| !own.filters.is_empty()), all, ..self })
     }
 
@@ -100,30 +100,31 @@ impl Audience {
         Filter::Tags(TagFilter::of_codes(codes))
     }
 
-    pub(super) fn demand(&self, record: &[u8]) -> Demand {
-        let Ok(record) = RecordView::parse(record) else { return Demand::Nobody };
+    pub(super) fn demand(&self, record: &[u8]) -> MessageDemand {
+        let Ok(record) = RecordView::parse(record) else { return MessageDemand::Nobody };
         let is_requested = matches(&self.requested, &record);
         if is_requested && self.own.as_ref().is_none_or(|own| own.wants(&record)) {
-            Demand::ThisMember
+            MessageDemand::ThisMember
         } else if self.all.iter().any(|interest| interest.wants(&record)) {
-            Demand::OtherMembers
+            MessageDemand::OtherMembers
         } else if is_requested {
             // The member's filter may be newer than its heartbeat. And ordinary queues deliver such a retry too.
-            Demand::ThisMember
+            MessageDemand::ThisMember
         } else {
-            Demand::Nobody
+            MessageDemand::Nobody
         }
     }
 }
 
-impl Interest {
+impl TopicInterest {
     /// Returns what a member wants of a topic, or `None` if it does not subscribe to that topic.
     pub(super) fn in_topic(
         filters: &ConsumerFilters,
         place: GroupTopic<'_>,
         subscriptions: &SubscriptionList,
-    ) -> Result<Option<Interest>, LimitExceeded> {
-        Ok(Some(Interest::new(filters, place, subscriptions, false)?).filter(|interest| !interest.filters.is_empty()))
+    ) -> Result<Option<TopicInterest>, LimitExceeded> {
+        Ok(Some(TopicInterest::new(filters, place, subscriptions, false)?)
+            .filter(|interest| !interest.filters.is_empty()))
     }
 
     fn new(
@@ -131,8 +132,8 @@ impl Interest {
         GroupTopic { group, topic }: GroupTopic<'_>,
         subscriptions: &SubscriptionList,
         is_for_retries: bool,
-    ) -> Result<Interest, LimitExceeded> {
-        let mut interest = Interest { filters: Vec::new(), is_for_retries };
+    ) -> Result<TopicInterest, LimitExceeded> {
+        let mut interest = TopicInterest { filters: Vec::new(), is_for_retries };
         for subscription in subscriptions.iter().filter(|it| (it.topic == topic) != is_for_retries) {
             let filter = if subscription.is_tag_type() {
                 Filter::Tags(TagFilter::of(subscription))
@@ -158,7 +159,7 @@ impl Interest {
         })
     }
 
-    fn equals(&self, other: &Interest) -> bool {
+    fn equals(&self, other: &TopicInterest) -> bool {
         self.filters.len() == other.filters.len()
             && self.filters.iter().all(|(own, _)| other.filters.iter().any(|(data, _)| has_same_filter(own, data)))
     }

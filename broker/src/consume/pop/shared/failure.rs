@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 
-use super::returned::{History, MessageRef};
+use super::returned::{DeliveryHistory, MessageRef};
 use crate::consume::pop::order::Place;
 use crate::consume::pop::renewal::Renewal;
 use crate::consume::pop::{GroupQueue, Popper};
@@ -70,7 +70,7 @@ impl Popper {
         });
     }
 
-    pub(super) fn has_crashed_too_often(&self, group: &str, history: History) -> bool {
+    pub(super) fn has_crashed_too_often(&self, group: &str, history: DeliveryHistory) -> bool {
         let max_retries = self.parts.groups.get(group).map(|group| u32::try_from(group.retry_max_times).unwrap_or(0));
         max_retries.is_some_and(|max_retries| history.failed_deliveries() > max_retries)
     }

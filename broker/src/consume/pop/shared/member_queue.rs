@@ -12,7 +12,7 @@
 //! | The commit has not moved for the consume timeout. | All messages return, and the client must drop its cache. |
 //! | The commit stays in messages from before this state. | The same applies after [`OLD_MESSAGES_TIMEOUT`]. |
 //!
-//! The locks are taken in this order: the queue, the [`MemberQueue`], and the member's [`Activity`].
+//! The locks are taken in this order: the queue, the [`MemberQueue`], and the member's [`MemberActivity`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,9 +20,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use super::activity::{Activity, SuspectSlot};
+use super::activity::{MemberActivity, SuspectSlot};
 use super::failure::Failure;
-use super::returned::{History, MESSAGE_BYTES, MessageRef};
+use super::returned::{DeliveryHistory, MESSAGE_BYTES, MessageRef};
 use crate::base::limits::{LimitExceeded, Priority, Reservation};
 use crate::consume::pop::renewal::Renewal;
 use crate::consume::pop::{GroupQueue, MEMORY, Popper, QueueState};
@@ -44,7 +44,7 @@ const FIXED_BYTES: usize = size_of::<MemberQueue>() + 256;
 pub(super) struct MemberQueue {
     pub(super) queue: Arc<GroupQueue>,
     pub(super) state: Mutex<MemberState>,
-    pub(super) activity: Arc<Mutex<Activity>>,
+    pub(super) activity: Arc<Mutex<MemberActivity>>,
 }
 
 pub(super) struct MemberState {
@@ -85,7 +85,7 @@ pub(super) enum Status {
 /// A message that a member holds.
 pub(super) struct HeldMessage {
     pub(super) message: MessageRef,
-    pub(super) history: History,
+    pub(super) history: DeliveryHistory,
     /// The offset of the pull that has brought it.
     pub(super) pulled_at: i64,
     /// The offset at which the client pulls after that response.
@@ -128,7 +128,10 @@ impl HeldMessage {
 }
 
 impl MemberQueue {
-    pub(super) fn new(queue: Arc<GroupQueue>, activity: Arc<Mutex<Activity>>) -> Result<MemberQueue, LimitExceeded> {
+    pub(super) fn new(
+        queue: Arc<GroupQueue>,
+        activity: Arc<Mutex<MemberActivity>>,
+    ) -> Result<MemberQueue, LimitExceeded> {
         let now = Instant::now();
         let state = MemberState {
             lease: None,

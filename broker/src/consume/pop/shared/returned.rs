@@ -46,7 +46,7 @@ pub(super) struct MessageRef {
 
 /// What has happened to a message so far. A restart of the broker forgets it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct History {
+pub(super) struct DeliveryHistory {
     /// So many connections have closed while they held the message, without unregistering.
     pub(super) crashes: u32,
     /// The audience with this version has found that its member does not want the message.
@@ -57,7 +57,7 @@ pub(super) struct History {
 #[derive(Debug)]
 pub(super) struct ReturnedMessages {
     pub(super) lease: Arc<Renewal>,
-    pub(super) messages: BTreeMap<MessageRef, History>,
+    pub(super) messages: BTreeMap<MessageRef, DeliveryHistory>,
     /// Since this time some messages are below the offsets of the members that want them.
     pub(super) blocked_since: Option<Instant>,
     /// The position at the first filtered read under this lease, and the largest variety of an audience since then.
@@ -82,7 +82,7 @@ impl Sharing {
     }
 }
 
-impl History {
+impl DeliveryHistory {
     /// Whether the message may be one that kills its consumer.
     pub(super) fn is_suspect(self) -> bool {
         self.crashes >= SUSPECT_CRASHES
@@ -105,7 +105,7 @@ impl ReturnedMessages {
         ReturnedMessages { lease, messages: BTreeMap::new(), blocked_since: None, first_read: None, memory }
     }
 
-    pub(super) fn add(&mut self, messages: impl IntoIterator<Item = (MessageRef, History)>) {
+    pub(super) fn add(&mut self, messages: impl IntoIterator<Item = (MessageRef, DeliveryHistory)>) {
         self.messages.extend(messages);
         self.account();
     }

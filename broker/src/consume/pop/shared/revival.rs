@@ -16,8 +16,8 @@ use store::Queue;
 use store::clock::now_millis;
 use store::record::RecordView;
 
-use super::audience::{GroupTopic, Interest};
-use super::returned::{History, MessageRef, RELEASE_DELAY, ReturnedMessages};
+use super::audience::{GroupTopic, TopicInterest};
+use super::returned::{DeliveryHistory, MessageRef, RELEASE_DELAY, ReturnedMessages};
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
 use crate::consume::pop::in_flight::Batch;
 use crate::consume::pop::record::CheckPoint;
@@ -41,7 +41,7 @@ pub(in crate::consume::pop) enum Disposal {
 }
 
 /// The connected members of a group with ordinary queues. Any of them may get a message of the retry topic.
-pub(in crate::consume::pop) struct RetryReaders(Vec<Option<Interest>>);
+pub(in crate::consume::pop) struct RetryReaders(Vec<Option<TopicInterest>>);
 
 /// Says what the readers of the retry topic think of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Popper {
         let Some(returned) = self.begin_sharing(group, &mut state) else { return Disposal::Wait };
         let id = CheckpointId { start: point.start, pop_time: Timestamp(point.pop_time) };
         let reference = |offset| MessageRef { offset, checkpoint: id, revive_queue: revive_queue.id() };
-        returned.add(point.unacked().map(|offset| (reference(offset), History::default())));
+        returned.add(point.unacked().map(|offset| (reference(offset), DeliveryHistory::default())));
         let lease = returned.lease.clone();
         let unacked = point.unacked().filter_map(|offset| i32::try_from(offset.checked_sub(id.start)?).ok()).collect();
         state.in_flight.replace(id, Batch { renewal: Some(lease.clone()), ..Batch::logged(unacked, lease.limit) });
@@ -170,7 +170,8 @@ impl Popper {
     /// Returns `None` if the memory limit has no room for the filters.
     fn retry_readers(&self, place: GroupTopic<'_>) -> Option<RetryReaders> {
         let members = self.owners.consumers().map(|consumers| consumers.subscription_lists(place.group));
-        let interests = members.iter().flatten().map(|member| Interest::in_topic(&self.parts.filters, place, member));
+        let interests =
+            members.iter().flatten().map(|member| TopicInterest::in_topic(&self.parts.filters, place, member));
         interests.collect::<Result<_, _>>().ok().map(RetryReaders)
     }
 }

@@ -11,9 +11,9 @@ use store::{Queue, ReadError, RecordSlice};
 
 use super::Claim;
 use super::activity::SuspectSlot;
-use super::audience::Demand;
+use super::audience::MessageDemand;
 use super::member_queue::{HeldMessage, Locked, ReturnCause, Status};
-use super::returned::{History, MIN_ISOLATION_TIME, MessageRef, ReturnedMessages};
+use super::returned::{DeliveryHistory, MIN_ISOLATION_TIME, MessageRef, ReturnedMessages};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
 use crate::consume::pop::fetch::{Scan, Source};
@@ -34,7 +34,7 @@ const MAX_RESTART_TIME: Duration = Duration::from_secs(12);
 /// A message for a response.
 struct Chosen {
     message: MessageRef,
-    history: History,
+    history: DeliveryHistory,
     record: RecordSlice,
     suspect_slot: Option<SuspectSlot>,
 }
@@ -172,7 +172,7 @@ impl Scan<'_> {
         let revive_queue = self.popped.revive_queue;
         let chosen = |(offset, record)| Chosen {
             message: MessageRef { offset, checkpoint, revive_queue },
-            history: History::default(),
+            history: DeliveryHistory::default(),
             record,
             suspect_slot: None,
         };
@@ -192,9 +192,9 @@ impl Scan<'_> {
         off_worker(|| {
             for chosen in read {
                 match claim.audience.demand(&chosen.record) {
-                    Demand::ThisMember => own.push(chosen),
-                    Demand::OtherMembers => for_others.push(chosen.message),
-                    Demand::Nobody => unwanted.push(chosen.message),
+                    MessageDemand::ThisMember => own.push(chosen),
+                    MessageDemand::OtherMembers => for_others.push(chosen.message),
+                    MessageDemand::Nobody => unwanted.push(chosen.message),
                 }
             }
         });
@@ -206,7 +206,7 @@ impl Scan<'_> {
         }
         self.popper.ack_shared(source.queue, state, &unwanted);
         if let Some(returned) = returned(state) {
-            returned.add(for_others.into_iter().map(|message| (message, History::default())));
+            returned.add(for_others.into_iter().map(|message| (message, DeliveryHistory::default())));
         }
         Ok(own)
     }
@@ -214,7 +214,7 @@ impl Scan<'_> {
     fn take_returned(&mut self, source: Source<'_>, locked: &mut Locked<'_>, claim: &Claim) -> Choice {
         let holds_suspect = claim.member.activity.lock().holds_suspect();
         // A member waits before a suspect that it cannot get yet. It would otherwise have to restart the queue for it.
-        let is_candidate = |message: &MessageRef, history: &History| {
+        let is_candidate = |message: &MessageRef, history: &DeliveryHistory| {
             let is_postponed = history.is_suspect() && holds_suspect && message.offset < claim.offset;
             history.declined_by != Some(claim.version()) && !is_postponed
         };
@@ -250,7 +250,7 @@ impl Scan<'_> {
     fn choose<'m>(
         &mut self,
         queue: &Queue,
-        candidates: impl Iterator<Item = (&'m MessageRef, &'m mut History)>,
+        candidates: impl Iterator<Item = (&'m MessageRef, &'m mut DeliveryHistory)>,
         claim: &Claim,
         Reach { may_go_below, holds_messages }: Reach,
     ) -> Choice {
@@ -276,10 +276,10 @@ impl Scan<'_> {
             };
             let mut suspect_slot = None;
             match claim.audience.demand(&record) {
-                Demand::Nobody if !claim.may_lack_members => choice.obsolete.push(message),
-                Demand::Nobody | Demand::OtherMembers => history.declined_by = Some(claim.version()),
-                Demand::ThisMember if is_out_of_reach => choice.is_blocked = true,
-                Demand::ThisMember => {
+                MessageDemand::Nobody if !claim.may_lack_members => choice.obsolete.push(message),
+                MessageDemand::Nobody | MessageDemand::OtherMembers => history.declined_by = Some(claim.version()),
+                MessageDemand::ThisMember if is_out_of_reach => choice.is_blocked = true,
+                MessageDemand::ThisMember => {
                     bytes += record.len();
                     if !choice.chosen.is_empty() && (history.is_suspect() || bytes > MAX_RESPONSE_BYTES) {
                         break;
