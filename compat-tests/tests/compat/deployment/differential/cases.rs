@@ -82,8 +82,8 @@ fn stalls() -> Vec<Plan> {
         case(name, ONE_QUEUE, &[&[Share, orders(100), Start(member), StartTraffic, wait(3), ExpectProgress]])
     };
     vec![
-        hangs_alone("hangs-alone-5.5", NEW),
-        hangs_alone("hangs-alone-4.9", OLD),
+        hangs_alone("hangs-alone-5.5", MemberSpec { options: &["timeoutMinutes=60"], ..NEW }),
+        hangs_alone("hangs-alone-4.9", MemberSpec { options: &["timeoutMinutes=60"], ..OLD }),
         hangs_alone("hangs-alone-go", GO),
         case(
             "reads-from-slave",
