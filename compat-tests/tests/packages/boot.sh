@@ -32,6 +32,8 @@ done
 
 # systemd-nspawn needs a cgroup to itself. It gets a new one below this script's.
 mount -t tmpfs tmpfs /run
+# A host with cgroup v2 has the same file system here, and Linux refuses to mount it directly on itself.
+mount -t tmpfs tmpfs /sys/fs/cgroup
 mount -t cgroup2 cgroup2 /sys/fs/cgroup
 cgroup=$(mktemp -d /sys/fs/cgroup/ferromq-test-XXXXXX)
 trap 'find "$cgroup" -depth -type d -delete' EXIT

@@ -171,6 +171,17 @@ fn a_broker_in_controller_mode_runs_with_another_store_and_a_log_file() {
     });
 }
 
+/// GitHub's runners have these mounts, whatever this machine has.
+#[test]
+#[ignore = "cargo xtask packages"]
+fn the_container_boots_on_a_host_with_cgroup_v2() {
+    isolated(|| {
+        let mounts = "mount -t tmpfs tmpfs /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup";
+        output(Command::new("sh").args(["-ec", mounts]));
+        Machine::boot().sh(&format!("{INSTALL}; systemctl start ferromq-namesrv"));
+    });
+}
+
 #[test]
 #[ignore = "cargo xtask packages"]
 fn passes_lintian_and_has_hardened_units() {
