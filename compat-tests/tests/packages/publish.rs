@@ -25,7 +25,7 @@ const PASSWORD_HASH: &str = "$2b$04$IB6.G89tifn1wg2jlY0Yp.VA09xv3a0/VmligkI71K7S
 #[ignore = "cargo xtask packages"]
 fn the_registry_gets_one_image_for_both_architectures_and_its_chart() {
     with_artifacts(|scratch| {
-        let _registry = start_registry(scratch);
+        let _registry = start_registry(scratch, &json!({"addr": REGISTRY}));
         let push = |scheme: &str, password: &str| {
             let mut command = publish(scratch, &format!("registry {scheme}{REGISTRY}/team built other"));
             command.env("REGISTRY_USER", USER).env("REGISTRY_PASSWORD", password);
@@ -48,9 +48,31 @@ fn the_registry_gets_one_image_for_both_architectures_and_its_chart() {
         shell(scratch, &format!("skopeo copy --src-tls-verify=false --src-creds {login} docker://{image} dir:pulled"));
         assert_eq!(inspect("dir:pulled".to_owned()), inspect(format!("oci-archive:{}", artifact("-image-").display())));
 
-        let chart = format!("oci://{REGISTRY}/team/charts/ferromq --version {VERSION}");
+        let chart = format!("oci://{REGISTRY}/team/ferromq-chart --version {VERSION}");
         shell(scratch, &format!("helm pull {chart} --plain-http --username {USER} --password {PASSWORD}"));
         assert!(shell(scratch, "helm template mq ferromq-*.tgz").contains(&image));
+    });
+}
+
+/// buildah and Helm each give Docker Hub other names, in requests and in their credentials. In the test's private
+/// `/etc/hosts`, these names lead to the test's registry.
+#[test]
+#[ignore = "cargo xtask packages"]
+fn a_registry_with_the_names_of_docker_hub_gets_paths_of_two_segments() {
+    with_artifacts(|scratch| {
+        let script = "echo 127.0.0.1 docker.io index.docker.io registry-1.docker.io >>/etc/hosts
+            openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=registry -keyout key.pem -out cert.pem \
+                -addext 'subjectAltName=DNS:docker.io,DNS:*.docker.io'";
+        shell(scratch, script);
+        let tls = json!({"certificate": scratch.join("cert.pem"), "key": scratch.join("key.pem")});
+        let _registry = start_registry(scratch, &json!({"addr": "127.0.0.1:443", "tls": tls}));
+        let mut push = publish(scratch, "registry docker.io/team built other");
+        push.env("REGISTRY_USER", USER)
+            .env("REGISTRY_PASSWORD", PASSWORD)
+            .env("SSL_CERT_FILE", scratch.join("cert.pem"));
+        output(&mut push);
+        let manifests = shell(scratch, "cd registry/docker/registry/v2/repositories; find * -name _manifests | sort");
+        assert_eq!(manifests, "team/ferromq-chart/_manifests\nteam/ferromq/_manifests\n");
     });
 }
 
@@ -101,10 +123,10 @@ for directory in built other; do (cd $directory; sha256sum ferromq* > SHA256SUMS
     isolated(|| (), test);
 }
 
-fn start_registry(scratch: &Scratch) -> LoggedProcess {
+fn start_registry(scratch: &Scratch, http: &Value) -> LoggedProcess {
     let config = json!({
         "version": "0.1",
-        "http": {"addr": REGISTRY},
+        "http": http,
         "storage": {"filesystem": {"rootdirectory": scratch.join("registry")}},
         "auth": {"htpasswd": {"realm": "test", "path": scratch.join("users")}},
     });

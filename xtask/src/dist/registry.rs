@@ -29,6 +29,10 @@ impl<'a> Registry<'a> {
         if !host.contains(['.', ':']) || prefix.contains("//") || !prefix.chars().all(is_allowed) {
             return Err("expected a registry in lower case, such as registry.example.com/team".to_owned());
         }
+        let is_docker_hub = host == "docker.io" || host.ends_with(".docker.io") || host.ends_with(".docker.com");
+        if is_docker_hub && (host != "docker.io" || prefix.split('/').count() != 2) {
+            return Err("expected Docker Hub as docker.io/NAMESPACE, because it has no deeper paths".to_owned());
+        }
         Ok(Registry { host, prefix, uses_tls: !text.starts_with("http://") })
     }
 
@@ -36,7 +40,7 @@ impl<'a> Registry<'a> {
     pub(super) fn push(&self, images: &BTreeSet<PathBuf>, chart: &Path, work: &Path) -> Result<(), String> {
         image::TOOLS.provide()?;
         let repository = format!("{}/ferromq", self.prefix);
-        let chart = chart::with_repository(chart, &repository, &work.join("chart"))?;
+        let chart = chart::for_registry(chart, &repository, &work.join("chart"))?;
         let credentials = work.join("credentials.json");
         files::write(&credentials, r#"{"auths":{}}"#)?;
         let pushed = self
@@ -46,7 +50,8 @@ impl<'a> Registry<'a> {
         pushed.and(std::fs::remove_file(&credentials).map_err(files::failed(&credentials)))
     }
 
-    /// Saves the credentials of the environment in a file that both buildah and Helm read.
+    /// Saves the credentials of the environment in a file. Both buildah and Helm log in, because they save the
+    /// credentials for Docker Hub under different names.
     fn log_in(&self, credentials: &Path, work: &Path) -> Result<(), String> {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let (user, password) = match (variable(USER_VARIABLE), variable(PASSWORD_VARIABLE)) {
@@ -54,14 +59,17 @@ impl<'a> Registry<'a> {
             (None, None) => return Ok(()),
             _ => return Err(format!("set both {USER_VARIABLE} and {PASSWORD_VARIABLE}, or neither")),
         };
-        // An argument would be visible in the log and in the process list.
-        let (input, mut writer) = io::pipe().map_err(|error| error.to_string())?;
-        std::thread::spawn(move || writer.write_all(password.as_bytes()));
-        run(image::buildah(work)
-            .args(["login", "--username", &user, "--password-stdin"])
-            .args(self.buildah_options(credentials))
-            .arg(self.host)
-            .stdin(input))
+        let (mut buildah, mut helm) = (image::buildah(work), HELM.provide()?);
+        buildah.arg("login").args(self.buildah_options(credentials));
+        helm.args(["registry", "login"]).args(self.helm_options(credentials));
+        for mut login in [buildah, helm] {
+            // An argument would be visible in the log and in the process list.
+            let (input, mut writer) = io::pipe().map_err(|error| error.to_string())?;
+            let password = password.clone();
+            std::thread::spawn(move || writer.write_all(password.as_bytes()));
+            run(login.args(["--username", &user, "--password-stdin", self.host]).stdin(input))?;
+        }
+        Ok(())
     }
 
     fn push_images(
@@ -88,12 +96,12 @@ impl<'a> Registry<'a> {
     }
 
     fn push_chart(&self, chart: &Path, credentials: &Path) -> Result<(), String> {
-        run(HELM
-            .provide()?
-            .args(["push", "--registry-config"])
-            .args([credentials, chart])
-            .arg(format!("oci://{}/charts", self.prefix))
-            .args((!self.uses_tls).then_some("--plain-http")))
+        let destination = format!("oci://{}", self.prefix);
+        run(HELM.provide()?.arg("push").args(self.helm_options(credentials)).arg(chart).arg(destination))
+    }
+
+    fn helm_options(&self, credentials: &Path) -> [String; 2] {
+        [format!("--registry-config={}", credentials.display()), format!("--plain-http={}", !self.uses_tls)]
     }
 
     fn buildah_options(&self, credentials: &Path) -> [String; 2] {
@@ -112,6 +120,14 @@ mod tests {
         assert_eq!(parse("http://localhost:5000"), Some(("localhost:5000", "localhost:5000", false)));
         for invalid in ["", "team", "team/a.b", "oci://example.com", "example.com/Team", "user:password@example.com"] {
             assert_eq!(parse(invalid), None, "{invalid}");
+        }
+    }
+
+    #[test]
+    fn docker_hub_needs_exactly_one_namespace() {
+        assert!(Registry::parse("docker.io/team/").is_ok());
+        for invalid in ["docker.io", "docker.io/team/mq", "index.docker.io/team", "hub.docker.com/team"] {
+            assert!(Registry::parse(invalid).is_err_and(|error| error.contains("docker.io/NAMESPACE")), "{invalid}");
         }
     }
 }
