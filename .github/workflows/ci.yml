@@ -18,8 +18,8 @@ jobs:
     timeout-minutes: 90
     container:
       image: rust:1-bookworm
-      # Tests create namespaces, and mount overlays in /tmp.
-      options: --init --privileged --volume /tmp
+      # Tests create namespaces, and mount overlays in /tmp. The action `setup` frees disk space in /runner.
+      options: --init --privileged --volume /tmp --volume /usr:/runner/usr
     steps:
       - uses: actions/checkout@v5
         with:

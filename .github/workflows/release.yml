@@ -31,8 +31,8 @@ jobs:
     timeout-minutes: 300
     container:
       image: rust:1-bookworm
-      # Tests create namespaces, and mount overlays in /tmp.
-      options: --init --privileged --volume /tmp
+      # Tests create namespaces, and mount overlays in /tmp. The action `setup` frees disk space in /runner.
+      options: --init --privileged --volume /tmp --volume /usr:/runner/usr
     steps:
       - uses: actions/checkout@v5
         with:
@@ -49,8 +49,27 @@ jobs:
           if-no-files-found: error
           compression-level: 0
 
-  github:
+  # The tests' own Docker engine cannot start on a runner, so this job uses that of the runner.
+  image:
     needs: packages
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v7
+        with:
+          name: artifacts-${{ runner.arch }}
+          path: target/artifacts
+      - run: packaging/container/smoke-test.sh target/artifacts/ferromq-*-image-*.tar
+
+  github:
+    needs: image
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

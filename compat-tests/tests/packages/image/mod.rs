@@ -6,6 +6,7 @@ mod kubernetes;
 mod manual;
 mod recipes;
 mod runtime;
+mod smoke_test;
 mod state;
 mod testcontainers;
 mod unpacked;
