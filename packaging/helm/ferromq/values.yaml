@@ -22,6 +22,11 @@ auth:
   # and broker-password. The two users must differ.
   existingSecret: ""
 
+tls:
+  # Makes all servers require TLS, and verify each other. The Secret has the keys ca.crt, tls.crt and tls.key, as
+  # cert-manager writes them. A release in replicated mode needs two upgrades for this: see "TLS" in the manual.
+  existingSecret: ""
+
 # Tiered storage in an S3 bucket, which a bucket's name turns on. Further keys go into broker.config.
 tieredStorage:
   bucket: ""
@@ -67,6 +72,7 @@ broker:
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
+  serviceAccountName: ""
   podAnnotations: {}
   podLabels: {}
 

@@ -14,7 +14,7 @@ use super::monitor::Monitor;
 use super::pod::Pod;
 use super::{node, volumes};
 use crate::container::Image;
-use crate::engine::client_command;
+use crate::engine::{client_command, with_engine_after};
 use crate::host::{output, script};
 use crate::json::{number, text};
 
@@ -24,6 +24,20 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub const SHORT_DNS_TTL: Duration = Duration::from_secs(1);
 /// kubeadm gives CoreDNS this TTL.
 pub const DEFAULT_DNS_TTL: Duration = Duration::from_secs(30);
+
+/// Runs the body of the current test where it can start a [`Cluster`], or skips the test.
+pub fn with_kubernetes(body: impl FnOnce()) {
+    with_kubernetes_after(|| (), body);
+}
+
+/// Does the same as [`with_kubernetes`]. `prepare` runs first, and can download files.
+pub fn with_kubernetes_after<T>(prepare: impl FnOnce() -> T, body: impl FnOnce()) {
+    if cfg!(target_arch = "x86_64") {
+        with_engine_after(prepare, body);
+    } else {
+        test_support::skip("conda-forge has the programs of Kubernetes only for x86-64");
+    }
+}
 
 pub struct Cluster {
     /// The chart of the next call of Helm.

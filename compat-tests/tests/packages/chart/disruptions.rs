@@ -12,13 +12,12 @@ use compat_tests::harness::sdk::{Client, Kind, Sdk};
 use compat_tests::harness::{Mqadmin, Scenarios, Scratch, until, until_some};
 use serde_json::json;
 
-use super::cluster::{Cluster, DEFAULT_DNS_TTL, put_secret};
+use super::cluster::{Cluster, DEFAULT_DNS_TTL, put_secret, with_kubernetes, with_kubernetes_after};
 use super::helm::packaged_chart;
 use super::pod::{Eviction, Pod};
 use super::release::{BROKER, BROKERS, SECRET, USERS, assert_authentication, grpc_endpoint, install, namesrv, pod_ids};
 use super::{api, volumes};
 use crate::container::Image;
-use crate::engine::{with_engine, with_engine_after};
 use crate::host::{artifact_in, output};
 
 const USER: &str = "shop";
@@ -33,7 +32,7 @@ const CHECKED_CLIENT_STARTS: usize = 18;
 #[test]
 #[ignore = "cargo xtask packages"]
 fn a_replica_group_of_the_last_release_serves_clients_through_every_disruption() {
-    with_engine_after(released_artifacts, || {
+    with_kubernetes_after(released_artifacts, || {
         let images = [Image::load(&artifact_in(&released_artifacts(), "-image-")), Image::built()];
         let mut cluster = Cluster::start_with(DEFAULT_DNS_TTL, &images);
         let values =
@@ -103,7 +102,7 @@ fn a_replica_group_of_the_last_release_serves_clients_through_every_disruption()
 #[test]
 #[ignore = "cargo xtask packages"]
 fn grpc_clients_start_after_the_loss_of_another_master() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let cluster = install(&json!({"broker": {"names": ["broker-a", "broker-b"]}}));
         Pod(BROKER).sh(&format!("sh mqadmin updateTopic -b localhost:10911 -t {NEW_CLIENTS_TOPIC}"));
         until("the first client", || start_grpc_producer().is_ok());

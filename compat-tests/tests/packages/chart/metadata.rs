@@ -2,11 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, put_secret};
+use super::cluster::{Cluster, put_secret, with_kubernetes};
 use super::pod::Pod;
 use super::release::{BROKER, BROKERS, SECRET, USERS, replicated};
 use super::{api, volumes};
-use crate::engine::with_engine;
 use crate::json::{items, text};
 
 const FILE: &str = "\
@@ -22,7 +21,7 @@ groups:
 ";
 
 /// Returns the output of each attempt of the Job.
-fn job_logs() -> Vec<String> {
+pub fn job_logs() -> Vec<String> {
     let pods = api::list("pods?labelSelector=job-name");
     pods.iter().map(|pod| Pod(text(&pod["metadata"]["name"])).log()).collect()
 }
@@ -31,7 +30,8 @@ fn job_logs() -> Vec<String> {
 fn install_with_late_broker(cluster: &Cluster, values: &Value, late: &str) {
     volumes::withhold(late);
     let helm = cluster.start_helm(&[], values);
-    cluster.until("the Job", || job_logs().iter().any(|log| log.contains(&format!("waiting until {late} is ready"))));
+    let reason = format!("waiting until {late} is ready: nc: getaddrinfo");
+    cluster.until("the Job", || job_logs().concat().contains(&reason));
     assert!(api::get("jobs/mq-ferromq-metadata").unwrap()["status"]["succeeded"].is_null(), "the Job has not waited");
     cluster.release(late);
     let finished = cluster.await_helm(helm);
@@ -49,7 +49,7 @@ fn queues(topic: &str) -> Vec<Value> {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn the_job_waits_for_all_brokers_and_applies_a_file_from_each_source() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let cluster = Cluster::start();
         put_secret(SECRET, &USERS);
         let values = |metadata: Value| json!({"auth": {"existingSecret": SECRET}, "broker": {"names": ["broker-a", "broker-b"]}, "metadata": metadata});
@@ -80,7 +80,7 @@ fn the_job_waits_for_all_brokers_and_applies_a_file_from_each_source() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn the_job_waits_for_every_replica() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let (cluster, mut values) = (Cluster::start(), replicated(json!({})));
         values["metadata"] = json!({"inline": FILE});
         install_with_late_broker(&cluster, &values, BROKERS[2]);

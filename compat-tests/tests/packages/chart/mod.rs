@@ -10,6 +10,7 @@ mod node;
 mod pod;
 mod pods;
 mod release;
+mod tls;
 mod updates;
 mod upgrades;
 mod values;

@@ -3,19 +3,19 @@
 use compat_tests::harness::{Mqadmin, until};
 use serde_json::json;
 
-use super::cluster::{Cluster, put_secret};
+use super::cluster::{Cluster, put_secret, with_kubernetes};
 use super::pod::Pod;
 use super::release::{
     BROKER, SECRET, TEXT, USERS, await_jvm_dns, broker_config, grpc_endpoint, install, namesrv, replicated,
 };
-use super::volumes;
-use crate::engine::{ADDRESS, with_engine};
+use super::{api, volumes};
+use crate::engine::ADDRESS;
 use crate::traffic::Traffic;
 
 #[test]
 #[ignore = "cargo xtask packages"]
 fn one_value_adds_a_listener_on_the_node_ports() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let mut values = replicated(json!({}));
         values["external"] = json!({"host": ADDRESS});
         let (cluster, external) = (install(&values), format!("{ADDRESS}:30876"));
@@ -36,7 +36,7 @@ fn one_value_adds_a_listener_on_the_node_ports() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn a_single_broker_keeps_messages_through_an_upgrade_and_a_kill() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let mut cluster = install(&json!({}));
         let mut traffic = Traffic::new(&namesrv(), &grpc_endpoint(), "DefaultCluster");
         traffic.send();
@@ -76,8 +76,28 @@ fn a_single_broker_keeps_messages_through_an_upgrade_and_a_kill() {
 
 #[test]
 #[ignore = "cargo xtask packages"]
+fn only_the_brokers_get_the_web_identity_of_their_service_account() {
+    with_kubernetes(|| {
+        let cluster = Cluster::start();
+        api::create("serviceaccounts", &json!({"metadata": {"name": "mq-broker"}}));
+        let token = json!({"serviceAccountToken": {"audience": "sts.amazonaws.com", "path": "token"}});
+        cluster.deploy(&json!({"broker": {
+            "serviceAccountName": "mq-broker",
+            "extraVolumes": [{"name": "identity", "projected": {"sources": [token]}}],
+            "extraVolumeMounts": [{"name": "identity", "mountPath": "/etc/identity"}],
+        }}));
+        let token = Pod(BROKER).sh("cat /etc/identity/token");
+        let review = json!({"spec": {"token": token, "audiences": ["sts.amazonaws.com"]}});
+        let review = api::call("POST", "/apis/authentication.k8s.io/v1/tokenreviews", &review).unwrap();
+        assert_eq!(review["status"]["user"]["username"], "system:serviceaccount:messaging:mq-broker");
+        assert_eq!(Pod("mq-ferromq-namesrv-0").object()["spec"]["serviceAccountName"], "default");
+    });
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
 fn a_broker_does_not_start_with_an_unusable_secret() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let mut cluster = Cluster::start();
         volumes::withhold(BROKER);
         cluster.helm_succeeds(&[], &json!({"auth": {"existingSecret": SECRET}}));

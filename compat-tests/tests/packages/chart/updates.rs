@@ -7,12 +7,11 @@ use compat_tests::harness::sdk::{Client, Kind, Sdk};
 use compat_tests::harness::{Mqadmin, until};
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, with_kubernetes};
 use super::helm::NAMESPACE;
 use super::pod::{Eviction, Pod};
 use super::release::{BROKERS, broker_config, grpc_endpoint, install, namesrv, pod_ids, replicated};
 use super::{api, node, volumes};
-use crate::engine::with_engine;
 use crate::host::output;
 
 const TOPIC: &str = "orders";
@@ -46,7 +45,7 @@ fn assert_rejected(cluster: &Cluster, values: &Value, unready: &str) {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn upgrades_and_evictions_are_rejected_while_a_broker_catches_up() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let mut values = replicated(json!({"maxHaTransferByteInSecond": 50_000}));
         let cluster = install(&values);
         create_topic_and_group();
@@ -84,7 +83,7 @@ fn upgrades_and_evictions_are_rejected_while_a_broker_catches_up() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn an_upgrade_of_a_set_is_rejected_while_a_pod_is_down_unless_it_is_a_repair() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let installed = replicated(json!({}));
         let cluster = install(&installed);
         create_topic_and_group();
@@ -122,7 +121,7 @@ fn an_upgrade_of_a_set_is_rejected_while_a_pod_is_down_unless_it_is_a_repair() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn an_update_pauses_when_a_pod_fails_meanwhile() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let mut values = replicated(json!({}));
         values["nameServer"] = json!({"replicas": 3});
         let cluster = install(&values);
@@ -157,7 +156,7 @@ fn an_update_pauses_when_a_pod_fails_meanwhile() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn grpc_consumers_connect_while_all_disks_of_a_replica_group_are_full() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let disk = volumes::directory();
         output(Command::new("mount").args(["--mkdir", "-t", "tmpfs", "-o", "size=1G", "disk"]).arg(&disk));
         let cluster = install(&replicated(json!({
@@ -188,7 +187,7 @@ fn grpc_consumers_connect_while_all_disks_of_a_replica_group_are_full() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn a_restarted_broker_joins_its_services_when_no_other_broker_is_left() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let cluster = install(&replicated(json!({})));
         cluster.hold(BROKERS[0]);
         let failures = || node::probe_failures(&format!("waiting until {} is ready", BROKERS[0]));

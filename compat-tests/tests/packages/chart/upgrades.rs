@@ -4,7 +4,7 @@ use compat_tests::harness::Scratch;
 use serde_json::{Value, json};
 
 use super::api;
-use super::cluster::{Cluster, SHORT_DNS_TTL, values_file};
+use super::cluster::{Cluster, SHORT_DNS_TTL, values_file, with_kubernetes};
 use super::helm::{packaged_chart, released_chart, template};
 use super::pod::Pod;
 use super::release::{
@@ -12,7 +12,7 @@ use super::release::{
     pod_ids, replicated,
 };
 use crate::container::Image;
-use crate::engine::{docker, with_engine};
+use crate::engine::docker;
 use crate::traffic::Traffic;
 
 /// Kubernetes adds a ConfigMap without labels to each namespace.
@@ -26,7 +26,7 @@ fn objects() -> Vec<[Value; 3]> {
 
 /// Runs an upgrade that must fail with this message, and change no object.
 #[track_caller]
-fn assert_rejected(cluster: &Cluster, values: &Value, message: &str) {
+pub fn assert_rejected(cluster: &Cluster, values: &Value, message: &str) {
     let before = objects();
     let finished = cluster.helm(&[], values);
     assert_eq!(finished.code, Some(1), "{finished:?}");
@@ -55,7 +55,7 @@ fn restart(cluster: &Cluster, pod: &str) {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn a_rejected_change_of_a_volume_leaves_authentication_on() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let cluster = install(&json!({"auth": {"existingSecret": SECRET}}));
         Pod(BROKER).sh("sh mqadmin updateTopic -c DefaultCluster -t T");
         let larger = json!({"broker": {"persistence": {"size": "50Gi"}}});
@@ -73,7 +73,7 @@ fn a_rejected_change_of_a_volume_leaves_authentication_on() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn a_rejected_change_of_the_mode_leaves_one_master() {
-    with_engine(|| {
+    with_kubernetes(|| {
         let cluster = install(&replicated(json!({})));
         let single = json!({"dns": {"cacheSeconds": 2}});
         assert_rejected(&cluster, &single, "mode cannot change from replicated to single");
@@ -89,7 +89,7 @@ fn a_rejected_change_of_the_mode_leaves_one_master() {
 #[test]
 #[ignore = "cargo xtask packages"]
 fn a_new_volume_size_is_accepted_once_the_stateful_set_is_orphaned() {
-    with_engine(|| {
+    with_kubernetes(|| {
         // The API server stores both sizes in other units.
         let sized =
             |size| json!({"broker": {"persistence": {"size": size}}, "nameServer": {"persistence": {"size": "1.2Gi"}}});
@@ -145,12 +145,12 @@ fn upgrade_from_config_maps(installed: &Value, options: &[&str], values: &Value)
 #[ignore = "cargo xtask packages"]
 fn a_single_broker_with_config_maps_upgrades_with_reused_values() {
     let values = json!({"broker": {"config": {"fileReservedTime": 49}}});
-    with_engine(|| upgrade_from_config_maps(&values, &["--reuse-values"], &json!({})));
+    with_kubernetes(|| upgrade_from_config_maps(&values, &["--reuse-values"], &json!({})));
 }
 
 #[test]
 #[ignore = "cargo xtask packages"]
 fn a_replica_group_with_config_maps_upgrades() {
     let values = replicated(json!({"fileReservedTime": 49}));
-    with_engine(|| upgrade_from_config_maps(&values, &[], &values));
+    with_kubernetes(|| upgrade_from_config_maps(&values, &[], &values));
 }

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use compat_tests::harness::Scratch;
+use compat_tests::harness::binaries::workspace;
 use serde_json::json;
 
 use super::helm::{helm, of_kind, render, selects, template};
@@ -14,6 +15,7 @@ mode: replicated
 image: {repository: "localhost:5000/team/ferromq", tag: "1.10", pullPolicy: Always, pullSecrets: ["123"]}
 clusterName: "007"
 auth: {existingSecret: "true"}
+tls: {existingSecret: "1.5"}
 tieredStorage: {bucket: "123", endpoint: "http://127.0.0.1:1", existingSecret: "no"}
 external: {host: "10.1", ports: {"no": 31000}}
 broker:
@@ -27,6 +29,7 @@ broker:
   nodeSelector: {ssd: "true"}
   tolerations: [{key: dedicated, operator: Exists}]
   priorityClassName: high
+  serviceAccountName: "no"
   podAnnotations: {note: "a: b\n---\nc"}
   podLabels: {team: "1", ferromq/set: other}
 nameServer: {replicas: 3}
@@ -49,6 +52,14 @@ fn the_manifests_match_the_schemas_of_kubernetes() {
         let report = output(Command::new("kubernetes-validate").arg("--strict").arg(scratch.join("all.yaml")));
         assert_eq!(report.matches(" passed for resource ").count(), render(values).len(), "{report}");
     }
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
+fn the_values_in_the_manual_are_accepted() {
+    let page = std::fs::read_to_string(workspace().join("docs/kubernetes.md")).unwrap();
+    let manifests = Vec::from_iter(page.split("```").filter_map(|part| part.strip_prefix("yaml\n")).map(template));
+    assert!(!manifests.is_empty());
 }
 
 #[test]
@@ -93,6 +104,29 @@ fn credentials_that_rotate_replace_the_secret_of_the_bucket() {
 
 #[test]
 #[ignore = "cargo xtask packages"]
+fn each_section_has_its_own_service_account() {
+    let sections = ["broker", "controller", "metadata", "nameServer"];
+    let mut values = json!({"mode": "replicated", "metadata": {"inline": "topics: {}"}});
+    for section in sections {
+        values[section]["serviceAccountName"] = json!(section.to_lowercase());
+    }
+    let objects = render(&values.to_string());
+    let pods = objects.iter().map(|object| &object["spec"]["template"]["spec"]);
+    let mut accounts = Vec::from_iter(pods.filter_map(|pod| pod["serviceAccountName"].as_str()));
+    accounts.sort_unstable();
+    assert_eq!(accounts, sections.map(str::to_lowercase));
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
+fn without_the_secret_the_user_configures_tls() {
+    // `null` removes the section, as an upgrade of an older release with --reuse-values does.
+    let manifests = template("{tls: null, broker: {config: {tls.directory: /certificates}}}");
+    assert!(manifests.contains("tls.directory=/certificates") && !manifests.contains("ferromq-tls"));
+}
+
+#[test]
+#[ignore = "cargo xtask packages"]
 fn the_pod_monitor_selects_every_pod() {
     let objects = render("{mode: replicated, metrics: {podMonitor: {enabled: true, labels: {release: prometheus}}}}");
     let monitor = of_kind(&objects, "PodMonitor").next().unwrap();
@@ -110,6 +144,10 @@ fn unsafe_and_misspelt_values_are_rejected_by_name() {
         ("brokers: {replicas: 5}", "brokers"),
         ("auth: {existingSecrets: users}", "existingSecrets"),
         ("auth: null", "auth"),
+        ("tls: {enabled: true}", "enabled"),
+        ("tls: {existingSecret: ns/name}", "existingSecret"),
+        ("{tls: {existingSecret: a}, nameServer: {config: {tls.directory: /b}}}", "nameServer.config.tls.directory"),
+        ("broker: {serviceAccountName: My_Account}", "serviceAccountName"),
         ("tieredStorage: {bucket: b, existingSecret: s}", "tieredStorage.endpoint"),
         ("tieredStorage: {bucket: b, endpoint: 'https://s3.example'}", "tieredStorage.existingSecret"),
         ("tieredStorage: {endpoint: 'https://id:key@s3.example'}", "endpoint"),

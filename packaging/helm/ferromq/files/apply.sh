@@ -8,8 +8,17 @@ cluster=$2
 replicas=$3
 shift 3
 
-is_ready() {
-    printf 'GET /ready HTTP/1.0\r\n\r\n' | nc -w 5 "$1.$POD_DOMAIN" 5557 2>/dev/null | grep -q '^HTTP/1.. 200 '
+# Succeeds if the pod `$1` is ready. Otherwise it prints the broker's reason, or why the connection failed.
+check_ready() {
+    # Without -v, nc does not report a refused connection.
+    response=$(printf 'GET /ready HTTP/1.0\r\n\r\n' | nc -v -w 5 "$1.$POD_DOMAIN" 5557 2>&1) || true
+    printf '%s\n' "$response" | grep -q '^HTTP/1.. 200 ' && return
+    printf '%s\n' "$response" | awk '
+        is_body { print }
+        /^\r$/ { is_body = 1 }
+        /^nc: / { print; has_error = 1 }
+        END { if (!is_body && !has_error) print "no response" }'
+    return 1
 }
 
 # Succeeds if the output of clusterList in `$1` has all brokers of the name `$2`, and a master among them.
@@ -19,23 +28,24 @@ lists() {
         END { exit !(brokers >= replicas && masters) }'
 }
 
-# Prints the first condition that does not hold yet.
+# Prints the first condition that does not hold yet, and the reason.
 unmet_condition() {
     for name in "$@"; do
         for ordinal in $(seq 0 $((replicas - 1))); do
             pod=$POD_PREFIX-$name-$ordinal
-            if ! is_ready "$pod"; then
-                echo "$pod is ready"
+            if ! reason=$(check_ready "$pod"); then
+                printf '%s\n' "$pod is ready: $reason"
                 return
             fi
         done
     done
     for namesrv in $(echo "$NAMESRV_ADDR" | tr ';' ' '); do
         # It also fails if a broker rejects the credentials, which is for `apply` to report.
-        listed=$(sh mqadmin clusterList -n "$namesrv" -c "$cluster" 2>/dev/null) || true
+        listed=$(sh mqadmin clusterList -n "$namesrv" -c "$cluster" 2>&1) || true
         for name in "$@"; do
             if ! lists "$listed" "$name"; then
-                echo "$name is registered with $namesrv"
+                reason=$(printf '%s\n' "$listed" | grep '^mqadmin: ') || reason='it lists too few brokers, or no master'
+                printf '%s\n' "$name is registered with $namesrv: $reason"
                 return
             fi
         done
@@ -44,7 +54,7 @@ unmet_condition() {
 
 reported=
 while condition=$(unmet_condition "$@") && [ -n "$condition" ]; do
-    [ "$condition" = "$reported" ] || echo "waiting until $condition"
+    [ "$condition" = "$reported" ] || printf '%s\n' "waiting until $condition"
     reported=$condition
     sleep 2
 done

@@ -20,7 +20,7 @@ imagePullSecrets:
   - name: {{ quote . }}
   {{- end }}
 {{- end }}
-{{- range $key, $value := pick .values "nodeSelector" "tolerations" "priorityClassName" }}
+{{- range $key, $value := pick .values "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
 {{- if $value }}
 {{ dict $key $value | toYaml }}
 {{- end }}

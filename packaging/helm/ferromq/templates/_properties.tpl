@@ -1,12 +1,16 @@
 {{/*
 A server's configuration file: the user's keys, then the chart's.
 
+  root      the root context
   path      where the user's keys are in the values, for errors
   user      the user's keys
   chart     the chart's keys
   reserved  a pattern for further keys that the user must not set
 */}}
 {{- define "ferromq.properties" -}}
+{{- with include "ferromq.tlsDirectory" .root -}}
+{{- $_ := set $.chart "tls.directory" . -}}
+{{- end -}}
 {{- $reserved := printf "(?i)^(%s|%s|bindAddress|metricsPromExporterHost)$" (keys .chart | join "|") .reserved -}}
 {{- range $key, $value := .user -}}
 {{- if regexMatch $reserved $key -}}

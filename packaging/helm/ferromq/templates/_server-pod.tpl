@@ -64,8 +64,8 @@ spec:
         - name: EXTERNAL_FIRST_PORT
           value: {{ include "ferromq.nodePort" (list .root .set) | quote }}
         {{- end }}
-        {{- with .values.env }}
-        {{- toYaml . | nindent 8 }}
+        {{- with include "ferromq.env" . }}
+        {{- . | nindent 8 }}
         {{- end }}
       ports:
         {{- range $portName, $port := .ports }}
@@ -121,8 +121,8 @@ spec:
         - {name: config, mountPath: /etc/ferromq, readOnly: true}
         - {name: run, mountPath: /run/ferromq}
         - {name: tmp, mountPath: /tmp}
-        {{- with .values.extraVolumeMounts }}
-        {{- toYaml . | nindent 8 }}
+        {{- with include "ferromq.extraVolumeMounts" . }}
+        {{- . | nindent 8 }}
         {{- end }}
   volumes:
     {{- include "ferromq.fileVolume" $files | nindent 4 }}
@@ -131,7 +131,7 @@ spec:
       emptyDir: {medium: Memory, sizeLimit: 8Mi}
     - name: tmp
       emptyDir: {}
-    {{- with .values.extraVolumes }}
-    {{- toYaml . | nindent 4 }}
+    {{- with include "ferromq.extraVolumes" . }}
+    {{- . | nindent 4 }}
     {{- end }}
 {{- end -}}

@@ -11,6 +11,7 @@ The templates take the arguments of ferromq.server, with the StatefulSet's `name
 {{- $pod := dig "spec" "template" (lookup "v1" "Pod" $namespace (printf "%s-0" .name)) $live -}}
 {{- if and $pod (not $pod.metadata.deletionTimestamp) -}}
 {{- include "ferromq.checkMode" (list . $pod) -}}
+{{- include "ferromq.checkTls" (list . $pod) -}}
 {{- if $live -}}
 {{- include "ferromq.checkClaim" (list . (first $live.spec.volumeClaimTemplates).spec) -}}
 {{- end -}}
@@ -32,6 +33,30 @@ The templates take the arguments of ferromq.server, with the StatefulSet's `name
 {{- fail (printf "mode cannot change from %s to %s. Without --reuse-values or your values file, an upgrade resets values to their defaults" .name $set.claim) -}}
 {{- end -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+Also takes the live pod template. A server that requires TLS cannot talk to one that has no certificate, so the first new
+pod of a set would never become ready. Keys that the user has set for TLS without the Secret are not judged.
+*/}}
+{{- define "ferromq.checkTls" -}}
+{{- $set := first . -}}
+{{- $live := dig "metadata" "annotations" (printf "ferromq/%s.conf" $set.server) "" (last .) -}}
+{{- $stages := list (include "ferromq.tlsStage" $live) (include "ferromq.tlsStage" $set.conf) -}}
+{{- if and (eq $set.root.Values.mode "replicated") (has "off" $stages) (has "required" $stages) (not (include "ferromq.allowsUnready" $set)) -}}
+{{- fail (printf "tls.existingSecret cannot be added or removed in one upgrade, because old and new pods of %s could not connect. See \"TLS\" on the manual's page \"Kubernetes\"" $set.name) -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Takes the text of a configuration file. Returns `off`, `required`, or nothing for the stages between them. */}}
+{{- define "ferromq.tlsStage" -}}
+{{- $lines := splitList "\n" (lower .) -}}
+{{- $isOptional := and (has "tls.server.mode=permissive" $lines) (has "tls.client.authserver=false" $lines) (has "peercertificaterequired=false" $lines) -}}
+{{- if not (regexMatch `(?m)^tls\.` .) -}}
+off
+{{- else if and (has "tls.directory=/etc/ferromq-tls" $lines) (not $isOptional) -}}
+required
 {{- end -}}
 {{- end -}}
 

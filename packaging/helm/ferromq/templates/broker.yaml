@@ -67,7 +67,7 @@
 {{- $_ := set $own "replicaGroupListeners" (printf "external://%s:%s" . (include "ferromq.nodePort" (list $ $name))) }}
 {{- end }}
 {{- end }}
-{{- $conf := include "ferromq.properties" (dict "path" "broker.config" "user" $config "chart" (merge $own $keys) "reserved" $reserved) }}
+{{- $conf := include "ferromq.properties" (dict "root" $ "path" "broker.config" "user" $config "chart" (merge $own $keys) "reserved" $reserved) }}
 {{- /*
 The claim has the name of the mode, so Kubernetes rejects a change of it. Otherwise an empty replica could be elected
 before the broker that has the messages.

@@ -9,7 +9,7 @@
   "metricsExporterType" "PROM"
   "metricsPromExporterPort" 5557
 }}
-{{- $conf := include "ferromq.properties" (dict "path" "controller.config" "user" $values.config "chart" $keys "reserved" "controllerDLegerSelfId") }}
+{{- $conf := include "ferromq.properties" (dict "root" . "path" "controller.config" "user" $values.config "chart" $keys "reserved" "controllerDLegerSelfId") }}
 {{ include "ferromq.server" (dict
   "root" .
   "server" "controller"

@@ -68,14 +68,14 @@ spec:
             {{- $keys := dict "ROCKETMQ_ACCESS_KEY" "admin-username" "ROCKETMQ_SECRET_KEY" "admin-password" }}
             {{- include "ferromq.credentials" (list . $keys) | trim | nindent 12 }}
             {{- end }}
-            {{- with $values.env }}
-            {{- toYaml . | nindent 12 }}
+            {{- with include "ferromq.env" $settings }}
+            {{- . | nindent 12 }}
             {{- end }}
           volumeMounts:
             - {name: config, mountPath: /etc/ferromq, readOnly: true}
             - {name: metadata, mountPath: /etc/ferromq-metadata, readOnly: true}
-            {{- with $values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
+            {{- with include "ferromq.extraVolumeMounts" $settings }}
+            {{- . | nindent 12 }}
             {{- end }}
       volumes:
         {{- include "ferromq.fileVolume" $files | nindent 8 }}
@@ -85,7 +85,7 @@ spec:
           {{- else }}
           secret: {secretName: {{ $values.existingSecret | default (printf "%s-metadata" $name) | quote }}}
           {{- end }}
-        {{- with $values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
+        {{- with include "ferromq.extraVolumes" $settings }}
+        {{- . | nindent 8 }}
         {{- end }}
 {{- end }}

@@ -5,7 +5,7 @@
 {{- $_ := set $keys "listenerPorts" "external:19876" }}
 {{- $_ = set $ports "external" 19876 }}
 {{- end }}
-{{- $conf := include "ferromq.properties" (dict "path" "nameServer.config" "user" $values.config "chart" $keys "reserved" "enableControllerInNamesrv") }}
+{{- $conf := include "ferromq.properties" (dict "root" . "path" "nameServer.config" "user" $values.config "chart" $keys "reserved" "enableControllerInNamesrv") }}
 {{- /* Brokers notice a new name server within 5 s. Until they have registered, it has no routes. */}}
 {{ include "ferromq.server" (dict
   "root" .
