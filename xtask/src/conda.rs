@@ -9,16 +9,16 @@ use crate::packages::not_on_path;
 
 pub(crate) const HELM: Program = Program { name: "helm", package: "kubernetes-helm" };
 const ETCD: Program = Program { name: "etcd", package: "etcd" };
-/// Its package also has `kube-controller-manager` and `kube-scheduler`.
-const KUBE_APISERVER: Program = Program { name: "kube-apiserver", package: "kubernetes-server" };
-/// Its package also has `kube-proxy`.
-const KUBELET: Program = Program { name: "kubelet", package: "kubernetes-node" };
+/// Its package also has `kube-controller-manager` and `kube-scheduler`. Its version is that of the kubelet.
+const KUBE_APISERVER: Program = Program { name: "kube-apiserver", package: "kubernetes-server=1.34" };
+/// Its package also has `kube-proxy`. Later versions refuse cgroup v1, which the tests' Docker engine needs.
+const KUBELET: Program = Program { name: "kubelet", package: "kubernetes-node=1.34" };
 const COREDNS: Program = Program { name: "coredns", package: "coredns" };
-const KUBECTL: Program = Program { name: "kubectl", package: "kubernetes-client" };
+const KUBECTL: Program = Program { name: "kubectl", package: "kubernetes-client=1.34" };
 /// This major version is known to work with the Docker engine of Debian 12.
-const COMPOSE: Program = Program { name: "docker-compose", package: "docker-compose=2" };
-/// The tests of the image and of the chart need these programs.
-pub(crate) const CONTAINER_TOOLS: [Program; 7] = [HELM, ETCD, KUBE_APISERVER, KUBELET, COREDNS, KUBECTL, COMPOSE];
+pub(crate) const COMPOSE: Program = Program { name: "docker-compose", package: "docker-compose=2" };
+/// The tests that install the chart need these programs. conda-forge has them only for x86-64.
+pub(crate) const KUBERNETES: [Program; 5] = [ETCD, KUBE_APISERVER, KUBELET, COREDNS, KUBECTL];
 pub(crate) const SEAWEEDFS: Program = Program { name: "weed", package: "seaweedfs" };
 pub(crate) const MINIO: Program = Program { name: "minio", package: "minio-server" };
 pub(crate) const NEXTEST: Program = Program { name: "cargo-nextest", package: "cargo-nextest" };
@@ -28,6 +28,7 @@ pub(crate) const CARGO_DENY: Program = Program { name: "cargo-deny", package: "c
 pub(crate) const LLVM_PROFDATA: Program = Program { name: "llvm-profdata-22", package: "llvm-tools-22" };
 
 /// A program and its package in conda-forge.
+#[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Program {
     name: &'static str,
     package: &'static str,
@@ -68,8 +69,8 @@ pub(crate) fn install(package: &str, prefix: &Path) -> Result<(), String> {
 /// Returns the PATH with the installed programs at its end.
 pub(crate) fn path() -> OsString {
     let mut path = std::env::var_os("PATH").unwrap_or_default();
-    for program in CONTAINER_TOOLS.into_iter().chain([SEAWEEDFS, MINIO, NEXTEST, ACTIONLINT, CARGO_DENY, LLVM_PROFDATA])
-    {
+    let others = [HELM, COMPOSE, SEAWEEDFS, MINIO, NEXTEST, ACTIONLINT, CARGO_DENY, LLVM_PROFDATA];
+    for program in KUBERNETES.into_iter().chain(others) {
         path.push(":");
         path.push(program.prefix().join("bin"));
     }

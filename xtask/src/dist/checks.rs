@@ -1,6 +1,7 @@
 //! Builds the artifacts, and runs the ignored tests of `compat-tests/tests/packages/` on them.
 
-use std::path::PathBuf;
+use std::env::consts::ARCH;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::options::Options;
@@ -36,13 +37,27 @@ const TOOLS: Tools = Tools {
     brew: &[],
 };
 
+/// The version of a machine's control groups.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cgroups {
+    V1,
+    V2,
+}
+
+impl Cgroups {
+    /// `compat-tests/tests/packages/engine.sh` makes the same test.
+    fn of_this_machine() -> Self {
+        if Path::new("/sys/fs/cgroup/memory").is_dir() { Self::V1 } else { Self::V2 }
+    }
+}
+
 /// Runs the task `packages`. Returns true if all tests passed.
 pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     let options = Options::parse(arguments)?;
     TOOLS.provide()?;
     java::TOOLS.provide()?;
     namespaces::TOOLS.provide()?;
-    for program in conda::CONTAINER_TOOLS {
+    for program in conda_programs(Cgroups::of_this_machine(), ARCH) {
         program.provide()?;
     }
     let engine = provide_engine()?;
@@ -69,6 +84,18 @@ pub(crate) fn check(arguments: &[String]) -> Result<bool, String> {
     }
     skips::print(&skips::take());
     Ok(has_passed)
+}
+
+/// Returns the programs of those tests that such a machine does not skip.
+fn conda_programs(cgroups: Cgroups, architecture: &str) -> Vec<conda::Program> {
+    let mut programs = vec![conda::HELM];
+    if cgroups == Cgroups::V1 {
+        programs.push(conda::COMPOSE);
+        if architecture == "x86_64" {
+            programs.extend(conda::KUBERNETES);
+        }
+    }
+    programs
 }
 
 /// Unpacks [`ENGINE_PACKAGES`] once, and returns their directory.
@@ -99,4 +126,18 @@ fn provide_validator() -> Result<PathBuf, String> {
         run(Command::new(venv.join("bin/pip")).args(["install", "--quiet", "--disable-pip-version-check", VALIDATOR]))?;
     }
     Ok(venv.join("bin"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_gets_no_program_for_tests_that_it_skips() {
+        for architecture in ["x86_64", "aarch64"] {
+            assert_eq!(conda_programs(Cgroups::V2, architecture), [conda::HELM]);
+        }
+        assert_eq!(conda_programs(Cgroups::V1, "aarch64"), [conda::HELM, conda::COMPOSE]);
+        assert!(conda_programs(Cgroups::V1, "x86_64").ends_with(&conda::KUBERNETES));
+    }
 }
