@@ -6,7 +6,7 @@ use crate::registry::{BadValue, Config};
 
 config_keys! {
 /// The web console. Java's servers do not have these keys.
-pub struct ConsoleConfig {
+pub struct ConsoleConfig: FerroMq {
     "consolePort" console_port: Option<u16> = None, static,
         "Port of the web console; 0 chooses a free one. Without it mqbroker serves no console.";
     "consoleBindAddress" console_bind_address: String = "127.0.0.1".to_owned(), static,

@@ -59,6 +59,8 @@ pub mod spelling;
 pub mod store_layout;
 #[doc(hidden)]
 pub mod system_names;
+#[doc(hidden)]
+pub mod tables;
 pub mod text;
 mod tier;
 mod tls;
@@ -97,28 +99,5 @@ pub use value::{BrokerRole, ClientAuth, FlushDiskType, Limit, MessageRequestMode
 
 /// The keys of all servers. A key that several structs have appears once for each.
 pub fn all_keys() -> impl Iterator<Item = &'static Key> {
-    let tables = [
-        BrokerConfig::keys(),
-        MessageStoreConfig::keys(),
-        AuthConfig::keys(),
-        NamesrvConfig::keys(),
-        ControllerConfig::keys(),
-        JraftConfig::keys(),
-        NettyServerConfig::keys(),
-        NettyClientConfig::keys(),
-        ProtectionConfig::keys(),
-        QuotaConfig::keys(),
-        ConsoleConfig::keys(),
-        ReplicaGroupConfig::keys(),
-        ListenerConfig::keys(),
-        ListenerPortConfig::keys(),
-        NamespaceConfig::keys(),
-        PeerConfig::keys(),
-        PlainAclConfig::keys(),
-        ShadowConfig::keys(),
-        ShadowNamesrvConfig::keys(),
-        TierConfig::keys(),
-        TlsConfig::keys(),
-    ];
-    tables.into_iter().flatten()
+    tables::all_tables().iter().flat_map(|table| table.keys())
 }

@@ -9,7 +9,7 @@ use crate::{TlsConfig, config_keys};
 config_keys! {
 /// How the servers of a cluster authenticate each other. Java's servers do not have these keys.
 #[non_exhaustive]
-pub struct PeerConfig {
+pub struct PeerConfig: FerroMq {
     "tls.directory" tls_directory: Option<String> = None, static,
         "Directory with ca.crt, tls.crt and tls.key. It turns on enforced TLS, verification in both directions, and peerCertificateRequired. Each of those keys overrides it.";
     "peerCertificateRequired" peer_certificate_required: bool = false, static,

@@ -8,7 +8,7 @@ use crate::config_keys;
 
 config_keys! {
 /// The addresses that may send requests of administrators and brokers.
-pub struct ProtectionConfig {
+pub struct ProtectionConfig: FerroMq {
     "adminAddresses" admin_addresses: Addresses = Addresses::default(), static,
         "IP allowlist for admin requests: addresses and networks, separated by commas. All by default.";
     "haAddresses" ha_addresses: Addresses = Addresses::default(), static,
@@ -25,7 +25,7 @@ impl ProtectionConfig {
 
 config_keys! {
 /// Quotas for clients. An empty value or 0 means no limit. Requests are sends and pulls.
-pub struct QuotaConfig {
+pub struct QuotaConfig: FerroMq {
     "quotaUserRequests" user_requests: Option<NonZeroU64> = None, dynamic,
         "Sends and pulls of one user, in requests/s.";
     "quotaUserBytes" user_bytes: Option<NonZeroU64> = None, dynamic,

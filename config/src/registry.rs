@@ -20,6 +20,8 @@
 //! - `fixed`: Java has no setter, so a file cannot change the key.
 //!
 //! `= default => adjust` passes each value that is set through the function `adjust`.
+//!
+//! `pub struct Name: FerroMq` declares a table that Java does not have. A request cannot change its `static` keys.
 
 use std::collections::BTreeMap;
 
@@ -34,6 +36,16 @@ pub enum Effect {
     Static,
     /// Never: the key is accepted and listed because Java has it, but nothing reads it yet.
     Inert,
+}
+
+/// Which product has introduced the keys of a table.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyOrigin {
+    /// The table follows a class of Java's servers.
+    Java,
+    /// Java's servers do not have the keys.
+    FerroMq,
 }
 
 /// One configuration key.
@@ -128,6 +140,9 @@ pub trait Config: Clone + Default + Send + Sync + 'static {
     /// The Java class, such as `BrokerConfig`.
     const NAME: &'static str;
 
+    #[doc(hidden)]
+    const ORIGIN: KeyOrigin = KeyOrigin::Java;
+
     /// All keys, in the order of the Java class.
     fn keys() -> &'static [Key];
 
@@ -214,7 +229,7 @@ pub fn dump(all: &BTreeMap<String, String>) -> String {
 /// Generates a configuration struct from a table of rows; [`registry`](crate::registry) describes a row.
 #[macro_export]
 macro_rules! config_keys {
-    ($(#[$meta:meta])* pub struct $name:ident {
+    ($(#[$meta:meta])* pub struct $name:ident $(: $origin:ident)? {
         $($key:literal $field:ident: $type:ty = $default:expr $(=> $adjust:path)?, $effect:ident, $doc:literal
             $(, $attribute:ident $(($argument:literal))?)*;)*
     }) => {
@@ -232,6 +247,7 @@ macro_rules! config_keys {
 
         impl $crate::registry::Config for $name {
             const NAME: &'static str = stringify!($name);
+            $(const ORIGIN: $crate::registry::KeyOrigin = $crate::registry::KeyOrigin::$origin;)?
 
             fn keys() -> &'static [$crate::registry::Key] {
                 const KEYS: &[$crate::registry::Key] = &[

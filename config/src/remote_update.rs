@@ -7,9 +7,9 @@ use thiserror::Error;
 use crate::load::ADDRESS_SERVER;
 use crate::properties::{Properties, SyntaxError};
 use crate::registry::{Config, Effect};
+use crate::tables::{self, ServerTables};
 use crate::unsupported::{self, Unsupported};
-use crate::{AuthConfig, BrokerConfig, ConsoleConfig, MessageStoreConfig, ProtectionConfig, ReplicaGroupConfig};
-use crate::{TierConfig, secret, tier};
+use crate::{AuthConfig, BrokerSetup, TierConfig, secret, tier};
 
 /// Why a request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -100,21 +100,11 @@ fn is_control(char: char) -> bool {
 }
 
 /// Whether a key says who may send requests, what is encrypted, or where messages are uploaded. A server reads these keys at its start only, so an
-/// update would report a protection that is not there, or open the server at the next start.
+/// update would report a protection that is not there, or open the server at the next start. Every static key of
+/// FerroMQ's own tables counts as such a key.
 fn is_protection(key: &str, value: &str) -> bool {
-    let known = [
-        AuthConfig::key(key),
-        ProtectionConfig::key(key),
-        crate::PeerConfig::key(key),
-        ConsoleConfig::key(key),
-        ReplicaGroupConfig::key(key),
-        crate::ListenerConfig::key(key),
-        crate::ListenerPortConfig::key(key),
-        crate::ShadowConfig::key(key),
-        crate::ShadowNamesrvConfig::key(key),
-        TierConfig::key(key),
-    ];
-    matches!(key, "aclEnable" | "aclAllowlistEnabled" | "useTLS" | "enableResourceNamespace")
+    let known = [AuthConfig::key(key), TierConfig::key(key), tables::ferromq_key(key)];
+    matches!(key, "aclEnable" | "useTLS")
         || (key, value.trim()) == (tier::PLUG_IN_KEY, tier::PLUG_IN)
         || key.starts_with("tls.")
         || known.into_iter().flatten().any(|key| key.effect == Effect::Static)
@@ -124,8 +114,7 @@ fn is_protection(key: &str, value: &str) -> bool {
 /// sends its signed requests to these servers.
 pub fn changes_trust(body: &[u8]) -> bool {
     let decides = |key: &str| {
-        let known = [BrokerConfig::key(key), MessageStoreConfig::key(key), crate::ListenerConfig::key(key)];
-        ADDRESS_SERVER.contains(&key) || known.into_iter().flatten().any(|key| key.trust)
+        ADDRESS_SERVER.contains(&key) || BrokerSetup::keys().any(|known| known.trust && known.setter == Some(key))
     };
     Properties::parse(body).is_ok_and(|properties| properties.entries().any(|entry| decides(&entry.key)))
 }

@@ -1,8 +1,8 @@
 //! The ways in which Java reads a line differently than it looks, and the warnings about them.
 
 use super::critical::Identity;
-use crate::registry::{Config, Key};
-use crate::{PeerConfig, ProtectionConfig, QuotaConfig, secret, value};
+use crate::registry::Key;
+use crate::{secret, tables, value};
 
 /// A way in which Java's reading of a line differs from what the line shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl Values<'_> {
     fn compare(&self) -> String {
         let Key { name, .. } = *self.key;
         let used = self.show(self.used);
-        if ProtectionConfig::key(name).or(QuotaConfig::key(name)).or(PeerConfig::key(name)).is_some() {
+        if tables::ferromq_key(name).is_some() {
             return format!("FerroMQ uses {used}; Java does not have this key");
         }
         // The single-process server replaces these defaults after it has read the file.

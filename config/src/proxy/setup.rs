@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use super::ProxyConfig;
 use super::json::{self, Member};
 use super::letter_case::{self, Corrected};
-use crate::load::{self, LoadError, Reason, Target, Warning};
+use crate::load::{self, LoadError, Reason, Warning};
+use crate::properties::Properties;
 use crate::registry::{BadValue, Config, Effect, Key};
 use crate::setup::{self, AddressServer};
+use crate::tables::ServerTables;
 use crate::text::{self, LineError};
 use crate::{AuthConfig, NamespaceConfig, PeerConfig, TlsConfig, environment, secret, spelling};
 
@@ -133,13 +135,9 @@ impl ProxySetup {
         }
     }
 
-    fn targets(&mut self) -> [&mut dyn Target; 4] {
-        [&mut self.proxy, &mut self.auth, &mut self.tls, &mut self.namespaces]
-    }
-
     fn parse(&mut self, file: &Path, bytes: &[u8]) -> Result<Vec<Warning>, LineError> {
         let decoded = text::decode_json(bytes)?;
-        let names: Vec<_> = self.targets().iter().flat_map(|target| target.keys()).map(|row| row.name).collect();
+        let names: Vec<_> = Self::keys().map(|row| row.name).collect();
         let Corrected { members, findings: respelt } =
             letter_case::correct(json::members(&decoded.text)?, &names, is_critical)?;
         let mut findings: Vec<_> = respelt.iter().map(|(member, reason)| (member, reason.clone())).collect();
@@ -149,7 +147,7 @@ impl ProxySetup {
             let bad = |BadValue { expected, .. }| {
                 LineError::new(*line, format!("{key}={}: expected {expected}", secret::masked(key, value)))
             };
-            self.targets().iter_mut().try_for_each(|target| target.set(key, value).map(drop)).map_err(bad)?;
+            self.set_in_fields(key, value).map_err(bad)?;
             if let Some(expected) = self.expected(key, value) {
                 return Err(bad(BadValue { key: key.clone(), value: value.clone(), expected }));
             }
@@ -162,8 +160,7 @@ impl ProxySetup {
                 findings.push((member, Reason::Blank { counts }));
             }
         }
-        let mut values = BTreeMap::new();
-        self.targets().iter().for_each(|target| target.merge_into(&mut values));
+        let values = self.values(&Properties::default());
         for member in &members {
             findings.extend(self.review(member, &values)?.map(|reason| (member, reason)));
         }
@@ -203,19 +200,18 @@ impl ProxySetup {
     }
 
     /// Returns the warning about a member. `values` are the settings after the whole file.
-    fn review(&mut self, member: &Member, values: &BTreeMap<String, String>) -> Result<Option<Reason>, LineError> {
+    fn review(&self, member: &Member, values: &BTreeMap<String, String>) -> Result<Option<Reason>, LineError> {
         let Member { line, key, value: Some(value) } = member else { return Ok(None) };
         let is_unused_certificate = self.proxy.tls_test_mode_enable && key == "tlsCertPath" && !value.is_empty();
-        let targets = self.targets();
-        let rows = || targets.iter().flat_map(|target| target.keys().iter().map(move |row| (target, row)));
+        let rows = || Self::TABLES.iter().flat_map(|table| table.keys().iter().map(move |row| (table, row)));
         let mut known = rows().filter(|(_, row)| row.name == key).peekable();
         if known.peek().is_none() {
-            return unknown(*line, key, value, rows().map(|(_, row)| row), values).map(Some);
+            return unknown(*line, key, value, Self::keys(), values).map(Some);
         }
         Ok(if is_unused_certificate {
             Some(Reason::Blank { counts: "the certificate is not used. To use it, set tlsTestModeEnable to false" })
         } else {
-            let is_ignored = known.all(|(target, row)| row.effect == Effect::Inert && !target.is_default(row, value));
+            let is_ignored = known.all(|(table, row)| row.effect == Effect::Inert && !table.is_default(row, value));
             is_ignored.then(|| Reason::NoEffect { value: value.clone() })
         })
     }
@@ -397,7 +393,7 @@ mod tests {
     #[test]
     fn no_two_keys_differ_only_in_letter_case() {
         let mut names = HashMap::new();
-        for row in ProxySetup::default().targets().iter().flat_map(|target| target.keys()) {
+        for row in ProxySetup::keys() {
             assert_eq!(*names.entry(row.name.to_ascii_lowercase()).or_insert(row.name), row.name);
         }
     }

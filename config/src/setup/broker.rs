@@ -7,15 +7,15 @@ use super::{
 };
 use crate::environment;
 use crate::live_file::LiveFile;
-use crate::load::{self, ADDRESS_SERVER, LoadError, Target, Warning};
+use crate::load::{self, ADDRESS_SERVER, LoadError, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
+use crate::tables::ServerTables;
 use crate::unsupported::{self, Unsupported};
 use crate::value::Value;
 use crate::{
-    AuthConfig, BrokerConfig, BrokerRole, ConsoleConfig, ListenerConfig, MessageStoreConfig, NamespaceConfig,
-    NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig,
-    ReplicaGroupConfig, ShadowConfig, TierConfig, TlsConfig,
+    AuthConfig, BrokerConfig, BrokerRole, ListenerConfig, MessageStoreConfig, NettyClientConfig, NettyServerConfig,
+    ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig, TlsConfig,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -80,28 +80,7 @@ impl BrokerSetup {
         let mut setup = Self::default();
         let mut warnings = Vec::new();
         if let Some(path) = path {
-            // Only validated here; their `from_properties` return the values.
-            let (mut console, mut replica_group) = (ConsoleConfig::default(), ReplicaGroupConfig::default());
-            let (mut namespaces, mut tier) = (NamespaceConfig::default(), TierConfig::default());
-            let mut targets: [&mut dyn Target; 16] = [
-                &mut setup.broker,
-                &mut setup.netty_server,
-                &mut setup.netty_client,
-                &mut setup.store,
-                &mut setup.auth,
-                &mut setup.protection,
-                &mut setup.quotas,
-                &mut setup.tls,
-                &mut PeerConfig::default(),
-                &mut console,
-                &mut replica_group,
-                &mut ListenerConfig::default(),
-                &mut ShadowConfig::default(),
-                &mut namespaces,
-                &mut tier,
-                &mut PlainAclConfig::default(),
-            ];
-            (setup.properties, warnings) = load::read(path, &mut targets)?;
+            (setup.properties, warnings) = setup.with_targets(|targets| load::read(path, targets))?;
             setup.tls.apply_directory(&setup.properties);
             setup.file = Some(path.to_owned());
         }
@@ -214,8 +193,7 @@ impl BrokerSetup {
     pub fn check_supported(&self) -> Result<(), Unsupported> {
         self.check_shadow()?;
         let mut asked = listed(&self.properties);
-        let structs: [&dyn Target; 4] = [&self.broker, &self.netty_client, &self.store, &self.auth];
-        structs.into_iter().for_each(|values| values.merge_into(&mut asked));
+        asked.extend(self.values(&self.properties));
         let group_address = self.replica_group_address().map(|value| (crate::replica_group::ADDRESS_KEY, value));
         let group_listeners = self.listeners().replica_group_listeners.print().map(|it| ("replicaGroupListeners", it));
         if let Some((key, value)) = group_address.or(group_listeners).filter(|_| !self.broker.enable_controller_mode) {
@@ -255,8 +233,7 @@ impl BrokerSetup {
             self.auth.print(important_only),
         ]
         .concat();
-        let others: [&dyn Target; 5] = [&self.broker, &self.store, &self.protection, &self.quotas, &self.tls];
-        if important_only { printed } else { with_file_keys(printed, &self.properties, &others) }
+        if important_only { printed } else { with_file_keys(printed, &self.properties, self) }
     }
 }
 

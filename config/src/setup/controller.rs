@@ -4,12 +4,11 @@ use std::path::{Path, PathBuf};
 
 use super::{complete_tls, with_file_keys};
 use crate::live_file::LiveFile;
-use crate::load::{self, LoadError, Target, Warning};
+use crate::load::{self, LoadError, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
-use crate::{
-    ControllerConfig, JraftConfig, NettyClientConfig, NettyServerConfig, PeerConfig, ProtectionConfig, TlsConfig,
-};
+use crate::tables::ServerTables;
+use crate::{ControllerConfig, JraftConfig, NettyClientConfig, NettyServerConfig, ProtectionConfig, TlsConfig};
 
 /// The configuration that a controller starts with.
 #[derive(Clone, Debug, Default)]
@@ -39,16 +38,7 @@ impl ControllerSetup {
         let mut setup = Self::default();
         let mut warnings = Vec::new();
         if let Some(path) = path {
-            let mut targets: [&mut dyn Target; 7] = [
-                &mut setup.controller,
-                &mut setup.jraft,
-                &mut setup.netty_server,
-                &mut setup.netty_client,
-                &mut setup.protection,
-                &mut setup.tls,
-                &mut PeerConfig::default(),
-            ];
-            (setup.properties, warnings) = load::read(path, &mut targets)?;
+            (setup.properties, warnings) = setup.with_targets(|targets| load::read(path, targets))?;
             setup.tls.apply_directory(&setup.properties);
             if setup.properties.get("configStorePath").is_none() {
                 setup.controller.config_store_path = path.to_string_lossy().into_owned();
@@ -68,7 +58,7 @@ impl ControllerSetup {
     pub fn print(&self) -> String {
         let (controller, jraft) = (self.controller.print(false), self.jraft.print(false));
         let printed = [controller, jraft, self.netty_server.print(false), self.netty_client.print(false)].concat();
-        with_file_keys(printed, &self.properties, &[&self.controller, &self.protection, &self.tls])
+        with_file_keys(printed, &self.properties, self)
     }
 }
 

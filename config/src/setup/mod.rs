@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 
 use crate::environment::{self, DefaultPath};
-use crate::load::{LoadError, Target};
+use crate::load::LoadError;
 use crate::properties::Properties;
+use crate::tables::ServerTables;
 use crate::unsupported::Unsupported;
 use crate::{NettyClientConfig, TlsConfig, Warning, dump, secret};
 
@@ -58,10 +59,9 @@ pub fn listed(properties: &Properties) -> BTreeMap<String, String> {
     properties.entries().map(|entry| (entry.key.clone(), entry.value.clone())).collect()
 }
 
-/// Appends to what `-p` prints the keys of the file that it lacks, with the values that `structs` have taken.
-fn with_file_keys(printed: String, properties: &Properties, structs: &[&dyn Target]) -> String {
-    let mut effective = BTreeMap::new();
-    structs.iter().for_each(|values| values.merge_into(&mut effective));
+/// Appends to what `-p` prints the keys of the file that it lacks, with the values that the tables have taken.
+fn with_file_keys(printed: String, properties: &Properties, setup: &impl ServerTables) -> String {
+    let mut effective = setup.values(properties);
     let mut missing = listed(properties);
     for (key, _) in printed.lines().filter_map(|line| line.split_once('=')) {
         missing.remove(key);

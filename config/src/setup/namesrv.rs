@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use super::{complete_tls, default_path_warning, with_file_keys};
-use crate::load::{self, LoadError, Target, Warning};
+use crate::load::{self, LoadError, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
+use crate::tables::ServerTables;
 use crate::{
     ControllerConfig, ControllerSetup, JraftConfig, ListenerPortConfig, ListenerPorts, NamesrvConfig,
-    NettyClientConfig, NettyServerConfig, PeerConfig, ProtectionConfig, ShadowNamesrvConfig, TlsConfig,
+    NettyClientConfig, NettyServerConfig, ProtectionConfig, TlsConfig,
 };
 
 /// The port of a name server that does not set `listenPort`.
@@ -61,19 +62,7 @@ impl NamesrvSetup {
         let mut setup = Self::default();
         let mut warnings = Vec::new();
         if let Some(path) = path {
-            let mut targets: [&mut dyn Target; 10] = [
-                &mut setup.namesrv,
-                &mut setup.netty_server,
-                &mut setup.netty_client,
-                &mut setup.controller,
-                &mut setup.jraft,
-                &mut setup.protection,
-                &mut setup.tls,
-                &mut PeerConfig::default(),
-                &mut ShadowNamesrvConfig::default(),
-                &mut ListenerPortConfig::default(),
-            ];
-            (setup.properties, warnings) = load::read(path, &mut targets)?;
+            (setup.properties, warnings) = setup.with_targets(|targets| load::read(path, targets))?;
             setup.tls.apply_directory(&setup.properties);
             setup.namesrv.config_store_path = path.to_string_lossy().into_owned();
             setup.file = Some(path.to_owned());
@@ -116,7 +105,7 @@ impl NamesrvSetup {
         if self.namesrv.enable_controller_in_namesrv {
             out.push_str(&self.controller.print(false));
         }
-        with_file_keys(out, &self.properties, &[&self.controller, &self.jraft, &self.protection, &self.tls])
+        with_file_keys(out, &self.properties, self)
     }
 }
 

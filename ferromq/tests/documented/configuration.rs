@@ -1,10 +1,14 @@
 //! Generates the tables of `docs/configuration.md` from the key tables of the crate `config`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use config::history::{self, Adoption, Rule};
+use config::properties::Properties;
+use config::tables::ServerTables;
 use config::{
-    BrokerSetup, Config, ConsoleConfig, ControllerSetup, Effect, Key, ListenerConfig, ListenerPortConfig,
-    NamespaceConfig, NamesrvSetup, PlainAclConfig, ProxyConfig, ReplicaGroupConfig, ShadowConfig, ShadowNamesrvConfig,
-    TierConfig, environment, unsupported,
+    AuthConfig, BrokerSetup, Config, ConsoleConfig, ControllerConfig, ControllerSetup, Effect, JraftConfig, Key,
+    MessageStoreConfig, NamesrvSetup, NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig,
+    ProtectionConfig, ProxySetup, QuotaConfig, TierConfig, TlsConfig, environment, unsupported,
 };
 
 use crate::page;
@@ -14,9 +18,42 @@ const PAGE: &str = "configuration.md";
 /// The units that may end the first sentence of a key's documentation, after `, in `.
 const UNITS: [&str; 9] = ["ms", "s", "hours", "bytes", "4 KiB pages", "%", "bytes/s", "requests/s", "topics/min"];
 
-/// The keys of a struct with their defaults.
-fn rows<C: Config>(defaults: &C) -> Vec<(Key, Option<String>)> {
-    C::keys().iter().map(|key| (*key, defaults.get(key.name))).collect()
+/// Returns the section of the page that lists a table. By default it is the section of the table's server.
+fn section(table: &str, server: &'static str) -> &'static str {
+    match table {
+        MessageStoreConfig::NAME => "store",
+        TierConfig::NAME => "tier",
+        AuthConfig::NAME | PlainAclConfig::NAME => "auth",
+        QuotaConfig::NAME => "quotas",
+        ConsoleConfig::NAME => "console",
+        ControllerConfig::NAME | JraftConfig::NAME => "controller",
+        NettyServerConfig::NAME | NettyClientConfig::NAME | ProtectionConfig::NAME => "network",
+        TlsConfig::NAME | PeerConfig::NAME => "tls",
+        _ => server,
+    }
+}
+
+/// Returns the keys of each section with their defaults.
+fn sections() -> BTreeMap<&'static str, Vec<(Key, Option<String>)>> {
+    let no_file = Properties::default();
+    let servers = [
+        ("broker", BrokerSetup::default().values_by_table(&no_file)),
+        ("controller", ControllerSetup::default().values_by_table(&no_file)),
+        ("namesrv", NamesrvSetup::default().values_by_table(&no_file)),
+        ("proxy", ProxySetup::default().values_by_table(&no_file)),
+    ];
+    let mut listed = BTreeSet::new();
+    let mut sections = BTreeMap::<_, Vec<_>>::new();
+    for (server, tables) in servers {
+        for (table, defaults) in tables {
+            let section = section(table.name, server);
+            if listed.insert((section, table.name)) {
+                let rows = table.keys().iter().map(|key| (*key, defaults.get(key.name).cloned()));
+                sections.entry(section).or_default().extend(rows);
+            }
+        }
+    }
+    sections
 }
 
 /// Returns the name under which a file sets a key.
@@ -132,52 +169,23 @@ fn history_table() -> String {
 
 #[test]
 fn the_configuration_reference_is_current() {
-    let (setup, controller_setup) = (BrokerSetup::default(), ControllerSetup::default());
-    let namespaces = rows(&NamespaceConfig::default());
-    let broker = [
-        rows(&setup.broker),
-        rows(&ReplicaGroupConfig::default()),
-        rows(&ListenerConfig::default()),
-        rows(&ShadowConfig::default()),
-        namespaces.clone(),
-    ]
-    .concat();
-    let (store, auth) = (rows(&setup.store), [rows(&setup.auth), rows(&PlainAclConfig::default())].concat());
-    let tier = rows(&TierConfig::default());
-    let network = [rows(&setup.netty_server), rows(&setup.netty_client)].concat();
-    let namesrv = [
-        rows(&NamesrvSetup::default().namesrv),
-        rows(&ListenerPortConfig::default()),
-        rows(&ShadowNamesrvConfig::default()),
-    ]
-    .concat();
-    let controller = [rows(&controller_setup.controller), rows(&controller_setup.jraft)].concat();
-    let proxy = [rows(&ProxyConfig::default()), namespaces].concat();
+    let sections = sections();
+    let network = &sections["network"];
     let ignored = [
-        ("Broker", ignored(&[&broker, &auth], &network)),
-        ("Store", ignored(&[&store], &network)),
-        ("Tiered storage", ignored(&[&tier], &[])),
-        ("Name server", ignored(&[&namesrv], &network)),
-        ("Controller", ignored(&[&controller], &network)),
-        ("Network", ignored(&[&network], &[])),
-        ("Proxy", ignored(&[&proxy], &[])),
+        ("Broker", ignored(&[&sections["broker"], &sections["auth"]], network)),
+        ("Store", ignored(&[&sections["store"]], network)),
+        ("Tiered storage", ignored(&[&sections["tier"]], &[])),
+        ("Name server", ignored(&[&sections["namesrv"]], network)),
+        ("Controller", ignored(&[&sections["controller"]], network)),
+        ("Network", ignored(&[network], &[])),
+        ("Proxy", ignored(&[&sections["proxy"]], &[])),
     ];
-    let parts = [
-        ("broker", table(&broker)),
-        ("store", table(&store)),
-        ("tier", table(&tier)),
-        ("auth", table(&auth)),
-        ("quotas", table(&rows(&setup.quotas))),
-        ("console", table(&rows(&ConsoleConfig::default()))),
-        ("namesrv", table(&namesrv)),
-        ("controller", table(&controller)),
-        ("proxy", table(&proxy)),
-        ("network", table(&[network, rows(&setup.protection)].concat())),
-        ("tls", table(&[rows(&setup.tls), rows(&config::PeerConfig::default())].concat())),
+    let mut parts = Vec::from_iter(sections.iter().map(|(section, rows)| (*section, table(rows))));
+    parts.extend([
         ("history", history_table()),
         ("unsupported", unsupported_table()),
         ("ignored", ignored.iter().map(|(heading, names)| list(heading, names)).collect()),
-    ];
+    ]);
     page::assert_current(PAGE, &parts);
 
     // A key that gets an effect must leave the handwritten table of ignored keys, too.

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use config::load::Target;
 use config::setup::listed;
-use config::{
-    BrokerSetup, ConsoleConfig, Effect, NamespaceConfig, PeerConfig, PlainAclConfig, ReplicaGroupConfig, TierConfig,
-};
+use config::tables::ServerTables;
+use config::{BrokerSetup, Effect};
 
 use super::SourceSettings;
 
-/// These keys belong to one host, or the promotion derives them from the source's role.
-const EXPECTED_TO_DIFFER: [&str; 14] = [
+/// These keys belong to one host or to a shadow, or the promotion derives them from the source's role.
+const EXPECTED_TO_DIFFER: [&str; 17] = [
+    "advertisedListeners",
     "bindAddress",
     "brokerIP1",
     "brokerIP2",
@@ -20,6 +19,8 @@ const EXPECTED_TO_DIFFER: [&str; 14] = [
     "listenPort",
     "namesrvAddr",
     "rocketmqHome",
+    "shadowCopyMegabytesPerSecond",
+    "shadowOf",
     "tls.config.file",
     "tls.directory",
     "brokerId",
@@ -35,25 +36,11 @@ pub(super) fn describe(
     source: &SourceSettings,
     is_reported: impl Fn(&str) -> bool,
 ) -> Vec<String> {
-    let read_from_file: [&dyn Target; 5] = [
-        &ConsoleConfig::default(),
-        &NamespaceConfig::default(),
-        &PlainAclConfig::default(),
-        &ReplicaGroupConfig::default(),
-        &TierConfig::default(),
-    ];
-    let BrokerSetup { broker, netty_server, netty_client, store, auth, protection, quotas, tls, properties, .. } = own;
-    let peers = PeerConfig::from_properties(properties);
-    let in_effect: [&dyn Target; 9] =
-        [broker, netty_server, netty_client, store, auth, protection, quotas, tls, &peers];
-    let mut values = BTreeMap::new();
-    read_from_file.iter().for_each(|defaults| defaults.merge_into(&mut values));
-    values.extend(listed(properties));
-    in_effect.iter().for_each(|current| current.merge_into(&mut values));
+    let mut values = listed(&own.properties);
+    values.extend(own.values(&own.properties));
     values.extend(planned.clone());
 
-    let keys = read_from_file.iter().chain(&in_effect).flat_map(|table| table.keys());
-    let keys = keys.filter(|key| key.effect != Effect::Inert && !key.secret && !is_reported(key.name));
+    let keys = BrokerSetup::keys().filter(|key| key.effect != Effect::Inert && !key.secret && !is_reported(key.name));
     let keys = keys.filter(|key| !EXPECTED_TO_DIFFER.contains(&key.name) && !key.name.contains("Path"));
     let sentences = keys.filter_map(|key| {
         let (name, theirs) = (key.name, source.value(key.name)?);

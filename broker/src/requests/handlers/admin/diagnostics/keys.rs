@@ -3,12 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config::properties::Properties;
-use config::{
-    AuthConfig, BrokerConfig, Config, ConsoleConfig, Effect, Key, ListenerConfig, LiveFile, MessageStoreConfig,
-    NamespaceConfig, NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, QuotaConfig,
-    ReplicaGroupConfig, ShadowConfig, TierConfig, TlsConfig, secret,
-};
+use config::tables::ServerTables;
+use config::{BrokerConfig, BrokerSetup, Effect, Key, LiveFile, secret};
 use remoting::body::diagnostics::KeyReport;
 
 pub(super) struct KeyReports {
@@ -67,50 +63,17 @@ impl KeyReports {
 }
 
 fn read(live: &LiveFile) -> BTreeMap<&'static str, Setting> {
-    let mut file = live.content();
-    let peers = PeerConfig::from_properties(&file);
-    let implied = (PeerConfig::CERTIFICATE_KEY, peers.peer_certificate_required.to_string());
-    for (key, value) in peers.implied_tls_keys().into_iter().chain([implied]) {
-        if file.get(key).is_none() {
-            file.set(key, &value);
-        }
-    }
-    let all = [
-        settings::<BrokerConfig>(live, &file),
-        settings::<MessageStoreConfig>(live, &file),
-        settings::<NettyServerConfig>(live, &file),
-        settings::<NettyClientConfig>(live, &file),
-        settings::<QuotaConfig>(live, &file),
-        settings::<AuthConfig>(live, &file),
-        settings::<ProtectionConfig>(live, &file),
-        settings::<TlsConfig>(live, &file),
-        settings::<ConsoleConfig>(live, &file),
-        settings::<ReplicaGroupConfig>(live, &file),
-        settings::<ListenerConfig>(live, &file),
-        settings::<NamespaceConfig>(live, &file),
-        settings::<PeerConfig>(live, &file),
-        settings::<PlainAclConfig>(live, &file),
-        settings::<ShadowConfig>(live, &file),
-        settings::<TierConfig>(live, &file),
-    ];
     let mut by_name = BTreeMap::<_, Setting>::new();
-    for setting in all.into_iter().flatten() {
-        // Of several structs with one key, the first that uses it counts.
-        if by_name.get(setting.key.name).is_none_or(|first| first.key.effect == Effect::Inert) {
-            by_name.insert(setting.key.name, setting);
+    for table in BrokerSetup::TABLES {
+        let mut values = table.current(live);
+        let mut defaults = table.defaults();
+        for key in table.keys() {
+            // Of several tables with one key, the first that uses it counts.
+            if by_name.get(key.name).is_none_or(|first| first.key.effect == Effect::Inert) {
+                let setting = Setting { key, value: values.remove(key.name), default: defaults.remove(key.name) };
+                by_name.insert(key.name, setting);
+            }
         }
     }
     by_name
-}
-
-/// A struct that requests cannot change is read from the file again.
-fn settings<C: Config>(live: &LiveFile, file: &Properties) -> Vec<Setting> {
-    let default = C::default();
-    let current = live.current::<C>().unwrap_or_else(|| {
-        let mut config = default.clone();
-        // Startup has checked the values.
-        file.entries().for_each(|entry| drop(config.set(&entry.key, entry.value.trim())));
-        Arc::new(config)
-    });
-    C::keys().iter().map(|key| Setting { key, value: current.get(key.name), default: default.get(key.name) }).collect()
 }
