@@ -42,10 +42,14 @@ pub struct Entry {
 }
 
 /// The content of a file in its order, with comments.
+///
+/// The command line of a server can override entries. Readers see these overrides, but [`to_bytes`](Self::to_bytes) leaves
+/// them out, because a flag may hold a secret and must not outlast its process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Properties {
     parts: Vec<Part>,
     encoding: Encoding,
+    overrides: Vec<Entry>,
 }
 
 /// A comment, a blank line or an entry: its text in the file, including line ends.
@@ -143,13 +147,13 @@ impl Dialect {
 impl Properties {
     /// Reads content exactly as Java does.
     pub fn parse(bytes: &[u8]) -> Result<Self, SyntaxError> {
-        Ok(Self { parts: Dialect::Java.parse(bytes)?, encoding: Encoding::Ascii })
+        Ok(Self { parts: Dialect::Java.parse(bytes)?, ..Self::default() })
     }
 
     /// Reads the content of a file as an editor shows it. The inner error is one of the format.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Result<Self, SyntaxError>, LineError> {
         let (encoding, narrow) = text::transcode(bytes)?;
-        Ok(Dialect::Edited.parse(&narrow).map(|parts| Self { parts, encoding }))
+        Ok(Dialect::Edited.parse(&narrow).map(|parts| Self { parts, encoding, overrides: Vec::new() }))
     }
 
     /// Returns how the entry that counts for `key` is written in a decoded file.
@@ -179,14 +183,33 @@ impl Properties {
         self.parts.iter().rposition(|part| part.entry.as_ref().is_some_and(|entry| entry.key == key))
     }
 
-    /// Returns all entries in the order of the file, including those that a later line replaces.
+    /// Returns all entries in the order of the file, including those that a later line replaces. The overrides follow.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.parts.iter().filter_map(|part| part.entry.as_ref())
+        self.parts.iter().filter_map(|part| part.entry.as_ref()).chain(&self.overrides)
     }
 
     /// The entry that counts for `key`.
     pub fn entry(&self, key: &str) -> Option<&Entry> {
-        self.parts.iter().rev().filter_map(|part| part.entry.as_ref()).find(|entry| entry.key == key)
+        self.overrides.iter().find(|entry| entry.key == key).or_else(|| self.entry_in_file(key))
+    }
+
+    /// Returns the entry of the file for `key`, even if it is overridden.
+    #[doc(hidden)]
+    pub fn entry_in_file(&self, key: &str) -> Option<&Entry> {
+        self.parts[self.position(key)?].entry.as_ref()
+    }
+
+    /// Returns the entries from the command line. Their line is 0.
+    #[doc(hidden)]
+    pub fn overrides(&self) -> &[Entry] {
+        &self.overrides
+    }
+
+    /// Gives `key` a value that is not written to the file.
+    #[doc(hidden)]
+    pub fn set_override(&mut self, key: &str, value: &str) {
+        self.overrides.retain(|entry| entry.key != key);
+        self.overrides.push(Entry { key: key.to_owned(), value: value.to_owned(), line: 0 });
     }
 
     /// The value of `key`.
@@ -194,8 +217,10 @@ impl Properties {
         self.entry(key).map(|entry| entry.value.as_str())
     }
 
-    /// Changes the value of `key` in place, or adds the key at the end. All other lines keep their text.
+    /// Changes the value of `key` in place, or adds the key at the end. All other lines keep their text. An override
+    /// of the key ends.
     pub fn set(&mut self, key: &str, value: &str) {
+        self.overrides.retain(|entry| entry.key != key);
         if let Some(part) = self.position(key).map(|at| &mut self.parts[at]) {
             // A line that Java reads differently is rewritten even if its value stays.
             let is_same = |entry: &Entry| entry.key == key && entry.value == value;
@@ -249,7 +274,7 @@ impl FromIterator<(String, String)> for Properties {
             raw.push(b'\n');
             Part { raw, entry: Some(Entry { key, value, line }) }
         });
-        Self { parts: parts.collect(), encoding: Encoding::Ascii }
+        Self { parts: parts.collect(), ..Self::default() }
     }
 }
 

@@ -65,5 +65,5 @@ fn replace_entry(properties: &mut Properties, key: &str, value: &str) {
     let own = format!("{LISTENER}:{value}");
     let others = properties.get(key).unwrap_or_default().split([',', ';']).map(str::trim).filter(is_other);
     let list = Vec::from_iter(others.chain([own.as_str()])).join(",");
-    properties.set(key, &list);
+    properties.set_override(key, &list);
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use broker::warnings::{before_start, unsafe_failover};
 use config::load::{LoadError, Warning};
-use config::setup::{addresses, is_loopback};
-use config::{BadValue, BrokerSetup, Config, ConsoleConfig, NamesrvSetup, PeerConfig, ProxySetup};
+use config::setup::{OverrideError, addresses, is_loopback};
+use config::{BadValue, BrokerSetup, ConsoleConfig, NamesrvSetup, PeerConfig, ProxySetup};
 use program::check::Report;
 use structopt::StructOpt;
 use thiserror::Error;
@@ -85,15 +85,18 @@ pub(crate) enum OptionsError {
     /// A file.
     #[error(transparent)]
     Load(#[from] LoadError),
-    /// A value of `--set`.
-    #[error("--set {0}")]
-    Value(#[from] BadValue),
+    /// The broker's file, or a `--set`.
+    #[error(transparent)]
+    Broker(#[from] OverrideError),
+    /// A key of the console.
+    #[error(transparent)]
+    Console(#[from] BadValue),
     /// A value of `--external`.
     #[error("--external results in {0}")]
     External(BadValue),
-    /// A `--set` that is no `KEY=VALUE` of a known key.
-    #[error("--set {0}: expected KEY=VALUE with a key of the broker configuration")]
-    Set(String),
+    /// The command of a shadow is repeated after its promotion.
+    #[error("--set shadowOf: the configuration file says that this shadow has become a master. Remove the flag")]
+    Promoted,
 }
 
 /// The configuration of both servers.
@@ -109,7 +112,10 @@ pub(crate) struct Setups {
 impl Options {
     /// Returns the defaults, changed by the files and then by the flags.
     pub(crate) fn setups(&self) -> Result<Setups, OptionsError> {
-        let (mut broker, mut warnings) = BrokerSetup::read(self.config.as_deref())?;
+        let (mut broker, mut warnings) = BrokerSetup::read_with_overrides(self.config.as_deref(), &self.set)?;
+        if is_promoted(&broker.properties) && broker.shadow().is_some() {
+            return Err(OptionsError::Promoted);
+        }
         let (mut namesrv, more) = NamesrvSetup::read(self.namesrv_config.as_deref())?;
         warnings.extend(more);
         let (proxy, more) =
@@ -121,15 +127,6 @@ impl Options {
         }
         let mut console = ConsoleConfig::from_properties(&broker.properties)?;
         self.external.open_console(&mut console, &broker.properties)?;
-        // The other keys override what the directory implies.
-        let (directory, others) =
-            self.set.iter().partition::<Vec<_>, _>(|it| it.starts_with(PeerConfig::DIRECTORY_KEY));
-        for pair in directory.into_iter().chain(others) {
-            set(&mut broker, &mut console, pair)?;
-        }
-        if self.set.iter().any(|pair| pair.starts_with("tls.")) {
-            warnings.extend(broker.complete_tls()?);
-        }
         // The TLS settings of the broker also apply to a name server without a file of its own.
         if namesrv.file.is_none() {
             namesrv.tls = broker.tls.clone();
@@ -172,7 +169,7 @@ impl Options {
         }
         if let Some(address) = self.bind.as_ref().filter(|host| is_loopback(host)) {
             // Replication and metrics stay on this host too, unless their own keys name another address.
-            if broker.properties.get("brokerIP2").is_none() && !self.set.iter().any(|it| it.starts_with("brokerIP2")) {
+            if broker.properties.get("brokerIP2").is_none() {
                 broker.broker.broker_ip2.clone_from(address);
             }
             let hosts =
@@ -242,7 +239,8 @@ impl Setups {
 
 /// Returns whether `mqadmin promote` has written this configuration file.
 pub(crate) fn is_promoted(file: &config::properties::Properties) -> bool {
-    file.get("shadowOf") == Some("") && file.get("namesrvAddr").is_some()
+    file.entry_in_file("shadowOf").is_some_and(|entry| entry.value.is_empty())
+        && file.entry_in_file("namesrvAddr").is_some()
 }
 
 /// The address under which this machine reaches a port that it listens on.
@@ -253,42 +251,13 @@ pub(crate) fn reachable(listening: SocketAddr) -> String {
     listening.to_string()
 }
 
-/// Applies the `KEY=VALUE` of a `--set`.
-pub(crate) fn set(broker: &mut BrokerSetup, console: &mut ConsoleConfig, pair: &str) -> Result<(), OptionsError> {
-    let (key, value) = pair.split_once('=').ok_or_else(|| OptionsError::Set(pair.to_owned()))?;
-    let key = key.trim();
-    if PeerConfig::default().set(key, value)? {
-        broker.properties.set(key, value);
-        if key == PeerConfig::DIRECTORY_KEY {
-            broker.tls.apply_directory(&broker.properties);
-        }
-        return Ok(());
-    }
-    if key == "brokerName" {
-        // The store's own name applies only if the properties have none. Other keys stay out of the properties, because
-        // `updateBrokerConfig` saves those in the operator's file, and a flag may hold a password.
-        broker.properties.set(key, value);
-    }
-    let known = [
-        broker.broker.set(key, value),
-        broker.netty_server.set(key, value),
-        broker.netty_client.set(key, value),
-        broker.store.set(key, value),
-        broker.auth.set(key, value),
-        broker.tls.set(key, value),
-        broker.protection.set(key, value),
-        broker.quotas.set(key, value),
-        console.set(key, value),
-    ];
-    let mut found = false;
-    for result in known {
-        found |= result?;
-    }
-    if found { Ok(()) } else { Err(OptionsError::Set(pair.to_owned())) }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use config::Key;
+    use config::tables::ServerTables;
+
     use super::*;
 
     fn setups(flags: &[&str]) -> Result<Setups, String> {
@@ -321,7 +290,6 @@ mod tests {
         assert_eq!(one.broker.store.store_path_root_dir, "/from/file");
         assert_eq!((one.broker.netty_server.listen_port, one.broker.broker.listen_port), (20911, 20911));
         assert_eq!((one.broker.broker.broker_name.as_str(), one.broker.store.max_message_size), ("b", 5));
-        assert_eq!(one.broker.properties.get("maxMessageSize"), None, "an update would save the flag in the file");
         one.link("0.0.0.0:5".parse().unwrap());
         assert_eq!(one.broker.broker.namesrv_addr.as_deref(), Some("127.0.0.1:5;other:1"));
         let two = setups(&["-c", conf, "--store", "/s", "--bind", "127.0.0.1", "--advertise", "10.0.0.9"]).unwrap();
@@ -332,6 +300,74 @@ mod tests {
         assert_eq!(setups(&["--bind", "127.0.0.1"]).unwrap().broker.broker.broker_ip1, "127.0.0.1");
         let any = setups(&["--bind", "0.0.0.0"]).unwrap();
         assert_eq!(any.broker.broker.broker_ip1, setups(&[]).unwrap().broker.broker.broker_ip1);
+    }
+
+    /// Returns a valid value that differs from the default. A text is `path`, because some keys must name a file.
+    fn other_value<'a>(key: &Key, setter: &str, path: &'a str) -> &'a str {
+        let values = |setup: &BrokerSetup| setup.values_by_table(&setup.properties).into_iter().map(|(_, it)| it);
+        let default = BrokerSetup::default();
+        let changes_it = |value: &&str| {
+            let mut setup = default.clone();
+            setup.properties.set(setter, value);
+            setup.set_in_fields(setter, value).is_ok()
+                && values(&setup).zip(values(&default)).any(|(new, old)| new.get(key.name) != old.get(key.name))
+        };
+        let samples = [path, "true", "false", "7", "1000", "10.0.0.1", "host:1", "name://host:1"];
+        let constants = key.expected.split([' ', ',']);
+        samples.into_iter().chain(constants).find(changes_it).unwrap_or_else(|| panic!("no sample for {setter}"))
+    }
+
+    /// Returns all that the servers get from a command line.
+    fn outcome(flags: &[&str]) -> (Vec<BTreeMap<String, String>>, String) {
+        let mut setups = setups(flags).unwrap();
+        setups.link((Ipv4Addr::LOCALHOST, 1).into());
+        let Setups { broker, namesrv, console, .. } = &setups;
+        let tables =
+            broker.values_by_table(&broker.properties).into_iter().chain(namesrv.values_by_table(&namesrv.properties));
+        let derived = (console, broker.tier(), broker.shadow(), broker.listeners(), broker.address_server());
+        (tables.map(|(_, values)| values).collect(), format!("{derived:?}\n{}", broker.print(false)))
+    }
+
+    #[test]
+    fn every_key_has_the_same_effect_in_the_file_and_in_a_flag() {
+        let dir = tempfile::tempdir().unwrap();
+        let [empty, file] = ["empty", "broker.conf"].map(|name| dir.path().join(name).to_str().unwrap().to_owned());
+        std::fs::write(&empty, "").unwrap();
+        let mut pairs = vec!["rmqAddressServerDomain=host".to_owned(), "rmqAddressServerSubGroup=group".to_owned()];
+        for key in BrokerSetup::keys() {
+            match key.setter {
+                // The file accepts only hours, although the type is a text.
+                Some("deleteWhen") => pairs.push("deleteWhen=07".to_owned()),
+                Some(setter) => pairs.push(format!("{setter}={}", other_value(key, setter, &empty))),
+                None => assert!(setups(&["--set", &format!("{}=1", key.name)]).is_err(), "{}", key.name),
+            }
+        }
+        let unchanged = outcome(&["-c", &empty]);
+        for pair in pairs {
+            std::fs::write(&file, &pair).unwrap();
+            let of_flag = outcome(&["-c", &empty, "--set", &pair]);
+            assert_eq!(outcome(&["-c", &file]), of_flag, "{pair}");
+            assert_ne!(of_flag, unchanged, "{pair}");
+        }
+    }
+
+    #[test]
+    fn a_flag_also_replaces_what_a_line_of_the_file_implies() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "tls.directory=/tls\n").unwrap();
+        let broker = |pair| setups(&["-c", file.path().to_str().unwrap(), "--set", pair]).unwrap().broker;
+        assert!(broker("tls.directory=/other").tls.server_key_path.is_some_and(|path| path == "/other/tls.key"));
+        assert!(broker("tls.directory=").tls.server_key_path.is_none());
+        assert!(!broker("tls.enable=false").netty_client.use_tls);
+    }
+
+    #[test]
+    fn a_flag_does_not_make_a_promoted_broker_a_shadow_again() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "shadowOf=\nnamesrvAddr=old:1\n").unwrap();
+        let path = file.path().to_str().unwrap();
+        assert!(setups(&["-c", path, "--set", "shadowOf=old:1"]).unwrap_err().contains("has become a master"));
+        assert!(setups(&["-c", path]).is_ok());
     }
 
     #[test]
@@ -353,6 +389,8 @@ mod tests {
             "--set maxMessageSize=big: expected a whole number from -2147483648 to 2147483647"
         );
         assert!(setups(&["--set", "nonsense=1"]).unwrap_err().contains("KEY=VALUE"));
+        let misspelt = setups(&["--set", "objectStoreSecretKy=hidden"]).unwrap_err();
+        assert!(misspelt.starts_with("--set objectStoreSecretKy=******: expected KEY=VALUE"), "{misspelt}");
         assert!(setups(&["--topic", "T:FAST"]).unwrap_err().contains("NORMAL, FIFO"));
         assert!(setups(&["--topic", "a b"]).is_err() && setups(&["--topic", ":FIFO"]).is_err());
         assert!(setups(&["--listen-port", "70000"]).is_err());

@@ -14,6 +14,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{ChildStdout, Command, Output, Stdio};
 
+use config::tables::ServerTables;
 use test_support::{LIMIT, Process, free_port, wait_for};
 
 /// The running program.
@@ -141,6 +142,7 @@ const CLUSTER_INFO: i32 = 106;
 /// GET_BROKER_CONFIG
 const BROKER_CONFIG: i32 = 26;
 const UPDATE_BROKER_CONFIG: i32 = 25;
+const GET_DIAGNOSTICS: i32 = 900_001;
 const SEND_MESSAGE: i32 = 10;
 const UPDATE_NAMESRV_CONFIG: i32 = 318;
 const GET_NAMESRV_CONFIG: i32 = 319;
@@ -315,6 +317,46 @@ fn changed_settings_outlive_a_restart() {
         }
         assert_eq!(ferromq.stop("TERM"), Some(0));
     }
+}
+
+#[test]
+fn the_values_of_flags_stay_out_of_the_file_and_their_secrets_out_of_responses() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("broker.conf");
+    let lines = "# mine\nobjectStoreSecretKey=from-file\nobjectStoreBucket=from-file\n";
+    std::fs::write(&file, lines).unwrap();
+    let secrets = Vec::from_iter(config::BrokerSetup::keys().filter(|key| key.secret).map(|key| key.name));
+    let mut command = ferromq(dir.path());
+    command.args([
+        "-c",
+        "broker.conf",
+        "--external",
+        "127.0.0.1:1",
+        "--external-namesrv-port",
+        &free_port().to_string(),
+    ]);
+    command.args(["--set=objectStoreBucket=from-flag", "--set=brokerName=b", "--set=fileReservedTime=5"]);
+    // Some of the secrets must be an account in JSON.
+    let secret = r#"{"username":"u","password":"s3cret","accessKey":"u","secretKey":"s3cret"}"#;
+    command.args(secrets.iter().map(|key| format!("--set={key}={secret}")));
+    let ferromq = Ferromq::run(command);
+    let mut stream = TcpStream::connect(ferromq.says("broker")).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+
+    // A tool sends the masks back together with its change.
+    let masks: String = secrets.iter().map(|key| format!("{key}=******\n")).collect();
+    let update = format!("{masks}fileReservedTime=6\n");
+    assert_eq!(split(&ask(&mut stream, UPDATE_BROKER_CONFIG, "{}", update.as_bytes())).0["code"], 0);
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), format!("{lines}fileReservedTime=6\n"));
+
+    let list = call(ferromq.says("broker"), BROKER_CONFIG).1;
+    for line in update.lines().chain(["objectStoreBucket=from-flag"]) {
+        assert!(list.lines().any(|listed| listed == line), "{line} in {list}");
+    }
+    let diagnostics = split(&ask(&mut stream, GET_DIAGNOSTICS, r#"{"part":"config"}"#, b"")).1;
+    assert!(diagnostics.contains("from-flag") && secrets.iter().all(|key| diagnostics.contains(key)), "{diagnostics}");
+    assert!(!list.contains("s3cret") && !diagnostics.contains("s3cret"), "{list}{diagnostics}");
+    assert_eq!(ferromq.stop("TERM"), Some(0));
 }
 
 #[test]

@@ -3,19 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    SetupError, addresses, check_addresses, check_port, complete_tls, default_path_warning, listed, with_file_keys,
+    OverrideError, SetupError, addresses, check_addresses, check_port, complete_tls, default_path_warning, listed,
+    with_file_keys,
 };
-use crate::environment;
 use crate::live_file::LiveFile;
 use crate::load::{self, ADDRESS_SERVER, LoadError, Warning};
 use crate::properties::Properties;
 use crate::registry::Config;
 use crate::tables::ServerTables;
 use crate::unsupported::{self, Unsupported};
-use crate::value::Value;
+use crate::value::{self, Value};
 use crate::{
     AuthConfig, BrokerConfig, BrokerRole, ListenerConfig, MessageStoreConfig, NettyClientConfig, NettyServerConfig,
-    ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig, TlsConfig,
+    ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig, TlsConfig, environment, secret,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -77,14 +77,39 @@ impl BrokerSetup {
     /// Returns the defaults, changed by the file at `path` if there is one. The caller logs the warnings,
     /// applies its command line, and then calls [`complete`](Self::complete).
     pub fn read(path: Option<&Path>) -> Result<(Self, Vec<Warning>), LoadError> {
-        let mut setup = Self::default();
+        let (mut setup, mut warnings) = Self::read_file(path)?;
+        setup.tls.apply_directory(&setup.properties);
+        warnings.extend(setup.complete_tls()?);
+        Ok((setup, warnings))
+    }
+
+    /// As [`read`](Self::read), and applies each `KEY=VALUE` of `overrides` like a last line of the file. The overrides are
+    /// not saved with that file.
+    #[doc(hidden)]
+    pub fn read_with_overrides(
+        path: Option<&Path>,
+        overrides: &[String],
+    ) -> Result<(Self, Vec<Warning>), OverrideError> {
+        let (mut setup, mut warnings) = Self::read_file(path)?;
+        for pair in overrides {
+            let (key, value) = pair.split_once('=').ok_or_else(|| OverrideError::Unknown(pair.clone()))?;
+            let key = key.trim();
+            if !setup.set_in_fields(key, value)? && !ADDRESS_SERVER.contains(&key) {
+                return Err(OverrideError::Unknown(format!("{key}={}", secret::masked(key, value))));
+            }
+            setup.properties.set_override(key, value::trim(value));
+        }
+        setup.tls.apply_directory(&setup.properties);
+        warnings.extend(setup.complete_tls()?);
+        Ok((setup, warnings))
+    }
+
+    fn read_file(path: Option<&Path>) -> Result<(Self, Vec<Warning>), LoadError> {
+        let mut setup = Self { file: path.map(Path::to_owned), ..Self::default() };
         let mut warnings = Vec::new();
         if let Some(path) = path {
             (setup.properties, warnings) = setup.with_targets(|targets| load::read(path, targets))?;
-            setup.tls.apply_directory(&setup.properties);
-            setup.file = Some(path.to_owned());
         }
-        warnings.extend(setup.complete_tls()?);
         Ok((setup, warnings))
     }
 

@@ -16,7 +16,7 @@ use crate::load::LoadError;
 use crate::properties::Properties;
 use crate::tables::ServerTables;
 use crate::unsupported::Unsupported;
-use crate::{NettyClientConfig, TlsConfig, Warning, dump, secret};
+use crate::{BadValue, NettyClientConfig, TlsConfig, Warning, dump, secret};
 
 pub use access::{check_directory, check_file};
 pub use broker::{AddressServer, BROKER_PORT, BrokerSetup};
@@ -52,6 +52,21 @@ pub enum SetupError {
     /// A port outside 0 to 65535.
     #[error("listenPort={0}: expected a port from 0 to 65535")]
     Port(i32),
+}
+
+/// Why a file and the keys that override it cannot be used.
+#[doc(hidden)]
+#[derive(Debug, Error)]
+pub enum OverrideError {
+    /// A file cannot be used.
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    /// A key does not take its value.
+    #[error("--set {0}")]
+    Value(#[from] BadValue),
+    /// The text is not `KEY=VALUE` with a known key.
+    #[error("--set {0}: expected KEY=VALUE with a key of the broker configuration")]
+    Unknown(String),
 }
 
 /// Returns the entries of a file for the list that `mqadmin` shows; the structs' values then replace them.

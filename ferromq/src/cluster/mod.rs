@@ -71,15 +71,12 @@ pub(crate) fn main(arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn run(options: Options, output: &Lines) -> Result<(), Box<dyn Error>> {
-    let (mut broker, mut console) = (BrokerSetup::default(), ConsoleConfig::default());
-    for pair in &options.set {
-        crate::options::set(&mut broker, &mut console, pair)?;
-    }
+    let (mut broker, _) = BrokerSetup::read_with_overrides(None, &options.set)?;
+    let console = ConsoleConfig::from_properties(&broker.properties)?;
     if console.console_port.is_some() {
         return Err("three brokers cannot share consolePort; use --console-port".into());
     }
     let (servers, _lock) = layout::prepare(&options)?;
-    broker.complete_tls()?;
     broker.broker.namesrv_addr = Some(servers[NAME_SERVER].addr.clone());
     let plan = options.console.plan(console, options.namesrv_port.into());
     let settings = plan.as_ref().map(|plan| plan.settings(&broker)).transpose()?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use config::setup::{addresses, is_loopback};
-use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, PeerConfig, QuotaConfig};
+use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, PeerConfig, QuotaConfig, secret};
 use remoting::body::shadow::PromotionPlan;
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
@@ -161,8 +161,11 @@ pub(super) fn source_name_servers(own: &BrokerSetup, source: &SourceSettings) ->
     all
 }
 
-/// Saves what flags have set, so that `mqbroker -c` starts the same broker.
+/// Saves what flags have set, so that `mqbroker -c` starts the same broker. A secret from a flag is never saved.
 fn set_host(own: &BrokerSetup, keys: &mut BTreeMap<String, String>) {
+    for flag in own.properties.overrides().iter().filter(|flag| !secret::is_secret(&flag.key)) {
+        keys.entry(flag.key.clone()).or_insert_with(|| flag.value.clone());
+    }
     let root = std::path::absolute(own.store.root_dir()).unwrap_or_else(|_| own.store.root_dir());
     let values = [
         ("storePathRootDir", root.to_string_lossy().into_owned()),
@@ -171,7 +174,7 @@ fn set_host(own: &BrokerSetup, keys: &mut BTreeMap<String, String>) {
         ("brokerIP1", own.broker.broker_ip1.clone()),
         ("brokerIP2", own.broker.broker_ip2.clone()),
     ];
-    let missing = values.into_iter().filter(|(key, _)| own.properties.get(key).is_none());
+    let missing = values.into_iter().filter(|(key, _)| own.properties.entry_in_file(key).is_none());
     keys.extend(missing.map(|(key, value)| (key.to_owned(), value)));
 }
 
@@ -232,6 +235,15 @@ mod tests {
         assert!(planned.blockers.is_empty() && planned.warnings.concat().contains("fileReservedTime=5"));
         let forced = plan_for("", source, PromotionKind::Forced);
         assert_eq!((&*forced.keys["namesrvAddr"], forced.required_slaves), ("new:1;old:1", 0));
+    }
+
+    #[test]
+    fn a_promotion_saves_the_flags_except_secrets_and_the_old_role() {
+        let flags = ["shadowOf=old:1", "adminAddresses=::1", "tls.server.keyPassword=hidden"].map(str::to_owned);
+        let own = BrokerSetup::read_with_overrides(None, &flags).unwrap().0;
+        let keys = plan(&own, &SourceSettings::parse("192.0.2.1:10911", "V4_9_7", ""), PromotionKind::Planned).keys;
+        assert_eq!([&keys["shadowOf"], &keys["adminAddresses"]], ["", "::1"]);
+        assert_eq!(keys.get("tls.server.keyPassword"), None);
     }
 
     #[test]
