@@ -20,6 +20,7 @@
 mod addresses;
 mod auth;
 mod broker;
+mod broker_extensions;
 mod console;
 mod controller;
 #[doc(hidden)]
@@ -71,6 +72,8 @@ pub mod value;
 pub use addresses::{Addresses, Network};
 pub use auth::AuthConfig;
 pub use broker::BrokerConfig;
+#[doc(hidden)]
+pub use broker_extensions::BrokerExtensionConfig;
 pub use console::ConsoleConfig;
 pub use controller::ControllerConfig;
 pub use java_version::JavaVersion;

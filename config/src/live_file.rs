@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use crate::live::Live;
 use crate::load::check_value;
 use crate::properties::Properties;
-use crate::registry::{BadValue, Config, Key, dump};
+use crate::registry::{BadValue, Config, Key, KeyOrigin, dump};
 use crate::replace::{FileAccess, replace_as};
 use crate::setup::listed;
 use crate::{secret, value};
@@ -170,7 +170,13 @@ impl<C: Config> AnyLive for Live<C> {
     }
 
     fn merge_into(&self, all: &mut BTreeMap<String, String>) {
-        self.load().merge_into(all);
+        // The list equals Java's as long as the operator sets no key that Java does not have.
+        let unlisted = if C::ORIGIN == KeyOrigin::FerroMq { C::default().entries() } else { Vec::new() };
+        for entry in self.load().entries() {
+            if !unlisted.contains(&entry) || all.contains_key(entry.0) {
+                all.insert(entry.0.to_owned(), entry.1);
+            }
+        }
     }
 
     fn current(&self) -> Arc<dyn Any + Send + Sync> {
@@ -215,6 +221,14 @@ mod tests {
         let mut sorted: Vec<_> = listed.lines().collect();
         sorted.sort_by_key(|line| line.split('=').next());
         assert_eq!(sorted, listed.lines().collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_key_that_java_lacks_is_listed_only_if_it_is_set() {
+        let all = LiveFile::new(None, Properties::default()).with::<crate::ShadowConfig>(Arc::default());
+        assert_eq!(all.dump(), "");
+        all.update(&[("shadowCopyMegabytesPerSecond", "50")]).unwrap();
+        assert_eq!(all.dump(), "shadowCopyMegabytesPerSecond=50\n");
     }
 
     #[test]

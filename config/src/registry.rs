@@ -271,10 +271,10 @@ macro_rules! config_keys {
 
             fn set(&mut self, key: &str, value: &str) -> Result<bool, $crate::registry::BadValue> {
                 let Some(known) = Self::key(key) else { return Ok(false) };
-                let read = match known.name {
+                let read: Option<()> = match known.name {
                     $($key => <$type as $crate::value::Value>::parse(value)
                         .map(|value| self.$field = $crate::config_keys!(@adjust value $($adjust)?)),)*
-                    _ => return Ok(false),
+                    _ => None,
                 };
                 match read {
                     Some(()) => Ok(true),

@@ -10,10 +10,10 @@ use crate::load::Target;
 use crate::properties::Properties;
 use crate::registry::{BadValue, Config, Key, KeyOrigin};
 use crate::{
-    AuthConfig, BrokerConfig, BrokerSetup, ConsoleConfig, ControllerConfig, ControllerSetup, JraftConfig,
-    ListenerConfig, ListenerPortConfig, LiveFile, MessageStoreConfig, NamespaceConfig, NamesrvConfig, NamesrvSetup,
-    NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, ProxyConfig, ProxySetup,
-    QuotaConfig, ReplicaGroupConfig, ShadowConfig, ShadowNamesrvConfig, TierConfig, TlsConfig,
+    AuthConfig, BrokerConfig, BrokerExtensionConfig, BrokerSetup, ConsoleConfig, ControllerConfig, ControllerSetup,
+    JraftConfig, ListenerConfig, ListenerPortConfig, LiveFile, MessageStoreConfig, NamespaceConfig, NamesrvConfig,
+    NamesrvSetup, NettyClientConfig, NettyServerConfig, PeerConfig, PlainAclConfig, ProtectionConfig, ProxyConfig,
+    ProxySetup, QuotaConfig, ReplicaGroupConfig, ShadowConfig, ShadowNamesrvConfig, TierConfig, TlsConfig,
 };
 
 /// Implements [`ServerTables`]. `Table => field` names the field of the setup that holds a table. A released setup
@@ -47,6 +47,7 @@ server_tables! { BrokerSetup:
     ProtectionConfig => protection,
     QuotaConfig => quotas,
     TlsConfig => tls,
+    BrokerExtensionConfig,
     ConsoleConfig,
     ListenerConfig,
     NamespaceConfig,

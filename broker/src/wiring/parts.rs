@@ -180,6 +180,7 @@ impl Parts {
         let tier_config = setup.tier().map(|config| Arc::new(Live::new(config)));
         let listeners = Arc::new(Live::new(setup.listeners()));
         tables.link.set_listeners(listeners.clone());
+        let extensions = Arc::new(Live::new(setup.extensions()));
         let quotas = Arc::new(Live::new(setup.quotas));
         let settings = LiveFile::new(setup.file, setup.properties)
             .with(tables.config.clone())
@@ -187,6 +188,7 @@ impl Parts {
             .with(Arc::new(Live::new(setup.netty_client)))
             .with(tables.store_config.clone())
             .with(listeners)
+            .with(extensions)
             .with(quotas.clone());
         let settings = tier_config.iter().cloned().fold(settings, LiveFile::with);
         let tier = tier_config.map(|tier| tier::open(tier, &setup.broker, &tables.store_config)).transpose()?;

@@ -9,13 +9,13 @@ use super::{
 use crate::live_file::LiveFile;
 use crate::load::{self, ADDRESS_SERVER, LoadError, Warning};
 use crate::properties::Properties;
-use crate::registry::Config;
+use crate::registry::{Config, from_properties};
 use crate::tables::ServerTables;
 use crate::unsupported::{self, Unsupported};
 use crate::value::{self, Value};
 use crate::{
-    AuthConfig, BrokerConfig, BrokerRole, ListenerConfig, MessageStoreConfig, NettyClientConfig, NettyServerConfig,
-    ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig, TlsConfig, environment, secret,
+    AuthConfig, BrokerConfig, BrokerExtensionConfig, BrokerRole, ListenerConfig, MessageStoreConfig, NettyClientConfig,
+    NettyServerConfig, ProtectionConfig, QuotaConfig, ReplicaGroupConfig, TierConfig, TlsConfig, environment, secret,
 };
 
 /// The port of a broker that does not set `listenPort`.
@@ -246,6 +246,12 @@ impl BrokerSetup {
     /// Returns the broker's addresses in other networks.
     pub fn listeners(&self) -> ListenerConfig {
         ListenerConfig::from_properties(&self.properties).unwrap_or_default()
+    }
+
+    /// Returns the keys that belong to no other table.
+    #[doc(hidden)]
+    pub fn extensions(&self) -> BrokerExtensionConfig {
+        from_properties(&self.properties).unwrap_or_default()
     }
 
     /// Returns what `-p` prints, or with only the important keys what `-m` prints. Both have Java's lists; `-p`

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use config::setup::{addresses, is_loopback};
-use config::{BrokerConfig, BrokerSetup, Config, Effect, MessageStoreConfig, PeerConfig, QuotaConfig, secret};
+use config::{
+    BrokerConfig, BrokerExtensionConfig, BrokerSetup, Config, Effect, MessageStoreConfig, PeerConfig, QuotaConfig,
+    secret,
+};
 use remoting::body::shadow::PromotionPlan;
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
@@ -74,6 +77,7 @@ pub(super) fn plan(own: &BrokerSetup, source: &SourceSettings, kind: PromotionKi
     inherit::<BrokerConfig>(own, source, &mut plan);
     inherit::<MessageStoreConfig>(own, source, &mut plan);
     inherit::<QuotaConfig>(own, source, &mut plan);
+    inherit::<BrokerExtensionConfig>(own, source, &mut plan);
     set_role(own, source, kind, &mut plan);
     set_host(own, &mut plan.keys);
     check_access(own, source, &mut plan.blockers);
