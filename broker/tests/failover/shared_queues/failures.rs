@@ -45,17 +45,21 @@ async fn a_message_that_kills_its_members_becomes_the_only_dead_letter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_suspect_that_is_sent_back_does_not_delay_the_next_one() {
     let (cluster, master) = start_with_retries(16).await;
-    send(&master, 0..2).await;
-    // After three crashes, a member keeps this suspect alone for a minute.
-    for crash in 0..3 {
+    let second = (TOPIC, 1);
+    send(&master, 0..1).await;
+    master.send(TOPIC, 1, "", "other").await;
+    // Two crashes make a suspect. After the third one, a member keeps that suspect alone for a minute.
+    for (crash, queues) in [&[FIRST, second][..], &[FIRST, second], &[FIRST]].into_iter().enumerate() {
         let mut dying = join(&cluster, &format!("dying-{crash}")).await;
-        eventually(async || dying.pull(FIRST).await.first().is_some_and(|body| body == "m000")).await;
+        for &queue in queues {
+            eventually(async || !dying.pull(queue).await.is_empty()).await;
+        }
     }
     let mut a = join(&cluster, "a").await;
     eventually(async || !a.pull(FIRST).await.is_empty()).await;
-    assert_eq!(a.cached(FIRST), ["m000"]);
+    assert_eq!(a.pull(second).await, [""; 0]);
     a.call(send_back(GROUP, a.caches[&FIRST].messages[&0].phys_offset)).await.unwrap();
-    eventually_within(Duration::from_secs(40), async || a.pull(FIRST).await == bodies(0..2)).await;
+    assert_eq!(a.pull(second).await, ["other"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
