@@ -43,6 +43,24 @@ async fn a_message_that_kills_its_members_becomes_the_only_dead_letter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_message_cannot_kill_a_member_while_that_would_count_against_its_suspect() {
+    let (cluster, master) = start_with_retries(0).await;
+    send(&master, 0..1).await;
+    for crash in 0..3 {
+        let mut dying = join(&cluster, &format!("dying-{crash}")).await;
+        eventually(async || !dying.pull(FIRST).await.is_empty()).await;
+    }
+    let (mut a, second) = (join(&cluster, "a").await, (TOPIC, 1));
+    master.send(TOPIC, 1, "", "new").await;
+    let pull = a.next_pull(second).await.unwrap();
+    eventually(async || !a.pull(FIRST).await.is_empty()).await;
+    assert_eq!(a.call(pull).await.unwrap().code, ResponseCode::PULL_NOT_FOUND.0);
+    a.consume_all(FIRST);
+    a.commit(FIRST).await.unwrap();
+    assert_eq!(a.pull(second).await, ["new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_suspect_that_is_sent_back_does_not_delay_the_next_one() {
     let (cluster, master) = start_with_retries(16).await;
     let second = (TOPIC, 1);

@@ -4,8 +4,11 @@
 //! earlier. A message that is not *overtaken* in this way may still be waiting for a thread.
 
 use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// A client may handle responses in another order if they are closer together than this.
 const REORDERING_MARGIN: Duration = Duration::from_secs(1);
@@ -13,7 +16,15 @@ const REORDERING_MARGIN: Duration = Duration::from_secs(1);
 /// arrive together, and each crash would count against both.
 const MAX_SUSPECT_DELAY: Duration = Duration::from_secs(2);
 
-/// See the module documentation.
+/// The [`MemberActivity`] that all queues of a member use.
+#[derive(Default)]
+pub(super) struct ActivityCell {
+    activity: Mutex<MemberActivity>,
+    /// Pulls need no lock while this is false.
+    was_isolated: AtomicBool,
+}
+
+/// The progress of a member, and the suspect that it holds.
 pub(super) struct MemberActivity {
     pub(super) last_ack: Instant,
     /// The latest delivery time of an acknowledged message.
@@ -25,6 +36,8 @@ pub(super) struct MemberActivity {
     suspects_from: Instant,
     /// The slot of the latest suspect, which has the time at which it expires.
     suspect: Weak<Instant>,
+    /// Until this time, the member gets no other message while it holds its suspect.
+    isolated_until: Option<Instant>,
 }
 
 /// A held suspect owns this until it is acknowledged or returned.
@@ -43,6 +56,27 @@ impl Default for MemberActivity {
             blocked_since: None,
             suspects_from: now + MAX_SUSPECT_DELAY.mul_f64(share),
             suspect: Weak::new(),
+            isolated_until: None,
+        }
+    }
+}
+
+impl ActivityCell {
+    pub(super) fn lock(&self) -> MutexGuard<'_, MemberActivity> {
+        self.activity.lock()
+    }
+
+    /// Keeps other messages from the member while it holds its present suspect, but at most for `time`. One of them might kill
+    /// the member, and that crash would count against the suspect.
+    pub(super) fn isolate(&self, time: Duration) {
+        self.lock().isolated_until = Some(Instant::now() + time);
+        self.was_isolated.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_isolated(&self) -> bool {
+        self.was_isolated.load(Ordering::Relaxed) && {
+            let activity = self.lock();
+            activity.holds_suspect() && Some(Instant::now()) < activity.isolated_until
         }
     }
 }
@@ -71,7 +105,7 @@ impl MemberActivity {
             return None;
         }
         let expires_at = Arc::new(now + time);
-        self.suspect = Arc::downgrade(&expires_at);
+        (self.suspect, self.isolated_until) = (Arc::downgrade(&expires_at), None);
         Some(SuspectSlot { _expires_at: expires_at })
     }
 }

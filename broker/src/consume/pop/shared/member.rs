@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::ConsumedQueue;
-use super::activity::MemberActivity;
+use super::activity::ActivityCell;
 use super::member_queue::{Holding, MemberQueue, ReturnCause, Status, Usage};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::{Event, GroupQueue, Popper, TopicKind, not_master, origin};
@@ -17,7 +17,7 @@ use crate::consume::pop::{Event, GroupQueue, Popper, TopicKind, not_master, orig
 pub(crate) struct MemberQueues {
     /// The key is the address of the [`GroupQueue`].
     queues: Mutex<HashMap<usize, Arc<MemberQueue>>>,
-    activity: Arc<Mutex<MemberActivity>>,
+    activity: Arc<ActivityCell>,
 }
 
 /// Says whether a member waits for a notice that makes it rebalance.

@@ -12,7 +12,7 @@
 //! | The commit has not moved for the consume timeout. | All messages return, and the client must drop its cache. |
 //! | The commit stays in messages from before this state. | The same applies after [`OLD_MESSAGES_TIMEOUT`]. |
 //!
-//! The locks are taken in this order: the queue, the [`MemberQueue`], and the member's [`MemberActivity`].
+//! The locks are taken in this order: the queue, the [`MemberQueue`], and the member's [`ActivityCell`].
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use super::activity::{MemberActivity, SuspectSlot};
+use super::activity::{ActivityCell, SuspectSlot};
 use super::failure::Failure;
 use super::returned::{DeliveryHistory, MESSAGE_BYTES, MessageRef};
 use crate::base::limits::{LimitExceeded, Priority, Reservation};
@@ -44,7 +44,7 @@ const FIXED_BYTES: usize = size_of::<MemberQueue>() + 256;
 pub(super) struct MemberQueue {
     pub(super) queue: Arc<GroupQueue>,
     pub(super) state: Mutex<MemberState>,
-    pub(super) activity: Arc<Mutex<MemberActivity>>,
+    pub(super) activity: Arc<ActivityCell>,
 }
 
 pub(super) struct MemberState {
@@ -128,10 +128,7 @@ impl HeldMessage {
 }
 
 impl MemberQueue {
-    pub(super) fn new(
-        queue: Arc<GroupQueue>,
-        activity: Arc<Mutex<MemberActivity>>,
-    ) -> Result<MemberQueue, LimitExceeded> {
+    pub(super) fn new(queue: Arc<GroupQueue>, activity: Arc<ActivityCell>) -> Result<MemberQueue, LimitExceeded> {
         let now = Instant::now();
         let state = MemberState {
             lease: None,
@@ -320,6 +317,9 @@ impl Locked<'_> {
     /// The messages behind a hanging one stay unacknowledged. If no other member waits for the queue, those that the listener has
     /// begun or finished do not count. Otherwise the queue would stop, although the member has free threads.
     pub(super) fn room(&self, limit: usize, has_waiting_members: impl FnOnce() -> bool) -> usize {
+        if self.owner.activity.is_isolated() {
+            return 0;
+        }
         let MemberState { held, finished, overtaken_at, last_progress, .. } = &*self.member;
         let max_room = MAX_MESSAGES_BEHIND_HANG.saturating_sub(held.len());
         if held.len() < limit || max_room == 0 || last_progress.elapsed() < MIN_HANG_TIME || has_waiting_members() {

@@ -88,9 +88,13 @@ impl DeliveryHistory {
         self.crashes >= SUSPECT_CRASHES
     }
 
-    /// Returns for how long a suspect stays alone. That time is long if the next crash counts as its failure.
+    pub(super) fn is_next_crash_a_failure(self) -> bool {
+        self.crashes > SUSPECT_CRASHES
+    }
+
+    /// Returns for how long a member gets no other suspect than this one.
     pub(super) fn isolation_time(self) -> Duration {
-        if self.crashes > SUSPECT_CRASHES { MAX_ISOLATION_TIME } else { MIN_ISOLATION_TIME }
+        if self.is_next_crash_a_failure() { MAX_ISOLATION_TIME } else { MIN_ISOLATION_TIME }
     }
 
     /// Returns how many crashes count as failed deliveries. The first one of a suspect does not.

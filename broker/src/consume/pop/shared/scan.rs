@@ -68,7 +68,8 @@ impl Scan<'_> {
         claim: &Claim,
     ) -> Result<i64, Refusal> {
         claim.member.change_in(self.popper, state, |locked| {
-            if locked.member.pull_number != claim.pull_number || locked.member.status != Status::Active {
+            let is_current = locked.member.pull_number == claim.pull_number && locked.member.status == Status::Active;
+            if !is_current || claim.member.activity.is_isolated() {
                 self.popped.must_repeat = true;
                 return Ok(());
             }
@@ -290,6 +291,9 @@ impl Scan<'_> {
                         suspect_slot = claim.member.activity.lock().admit_suspect(time);
                         if suspect_slot.is_none() {
                             return Choice { must_wait: true, ..choice };
+                        }
+                        if history.is_next_crash_a_failure() {
+                            claim.member.activity.isolate(MIN_ISOLATION_TIME);
                         }
                     }
                     choice.chosen.push(Chosen { message, history: *history, record, suspect_slot });
