@@ -307,13 +307,12 @@ impl<'a> Case<'a> {
             let topic = throttle.topic.as_deref().unwrap_or_default();
             format!("on {broker} the member {name} holds {} of a queue of {topic}", counted(throttle.count, "message"))
         };
-        let summary =
-            format!("Members hold {messages} of shared queues, and have made no progress for up to {longest}.");
+        let summary = format!("Members hold {messages} of shared queues, and have committed none for up to {longest}.");
         Some(
             self.finding(Cause::StuckQueue, Severity::Warning, summary)
                 .evidence(stuck.iter().map(line))
                 .advice(
-                    "The other members continue. Look at the member's stack, and fix or restart it. Its messages return \
+                    "A listener hangs in one of them, while other members and threads continue. Look at the member's stack, and fix or restart it. Its messages return \
                      when it stops, or after the group's consumeTimeoutMinute.",
                 )
                 .commands([self.command("consumerStatus").flag("-s")]),

@@ -175,7 +175,7 @@ async fn a_member_that_hangs_in_an_idle_queue_gets_the_messages_of_a_dead_one() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_member_gets_as_many_messages_behind_a_hanging_one_as_it_has_finished() {
+async fn a_lone_member_gets_messages_behind_a_hanging_one_after_it_has_finished_others() {
     let cluster = start(Cluster::builder()).await;
     let master = cluster.client(0);
     alter(&master, r#""+consume.inflight":"4""#).await;
@@ -187,9 +187,13 @@ async fn a_lone_member_gets_as_many_messages_behind_a_hanging_one_as_it_has_fini
     }
     a.update_report();
     eventually(async || a.pull(FIRST).await.len() > 2).await;
-    assert_eq!(a.pull(FIRST).await, ["m000", "m003", "m004", "m005"]);
+    // Two messages replace the finished ones, and four more come because those were finished recently.
+    let expected = [bodies(0..1), bodies(3..10)].concat();
+    assert_eq!(a.pull(FIRST).await, expected);
+    a.update_report();
+    assert_eq!(a.pull(FIRST).await, expected);
     a.consume_all(FIRST);
-    assert_eq!(consume_rest(&master, &mut a, FIRST).await, bodies(6..12));
+    assert_eq!(consume_rest(&master, &mut a, FIRST).await, bodies(10..12));
 }
 
 #[tokio::test(flavor = "multi_thread")]

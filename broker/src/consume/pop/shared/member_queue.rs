@@ -65,6 +65,8 @@ pub(super) struct MemberState {
     overtaken_at: Option<Instant>,
     /// The client has reported that so many of the held messages have left its cache.
     finished: usize,
+    /// The member may hold so many unfinished messages above its limit, because it has just finished others.
+    extra_room: usize,
     /// The member had been stalled since this time when its messages timed out, and it has not recovered.
     stalled_since: Option<Instant>,
     /// The client was told to restart the queue at this time, and has not pulled since.
@@ -140,6 +142,7 @@ impl MemberQueue {
             last_progress: now,
             overtaken_at: None,
             finished: 0,
+            extra_room: 0,
             stalled_since: None,
             restarted_at: None,
             status: Status::Active,
@@ -265,12 +268,15 @@ impl MemberState {
     /// Notes the size that the client's cache had after `asked_at`.
     pub(super) fn note_cache_size(&mut self, size: usize, asked_at: Instant) {
         if self.last_progress < asked_at {
-            self.finished = self.held.partition_point(|held| held.delivered_at < asked_at).saturating_sub(size);
+            let finished = self.held.partition_point(|held| held.delivered_at < asked_at).saturating_sub(size);
+            // A fast listener doubles its rate with each report, and a slow one gets few messages that others could take.
+            self.extra_room = 2 * finished.saturating_sub(self.finished);
+            self.finished = finished;
         }
     }
 
     fn note_progress(&mut self, now: Instant) {
-        (self.last_progress, self.overtaken_at, self.finished) = (now, None, 0);
+        (self.last_progress, self.overtaken_at, self.finished, self.extra_room) = (now, None, 0, 0);
     }
 
     fn forget_client(&mut self, status: Status) {
@@ -320,7 +326,7 @@ impl Locked<'_> {
         if self.owner.activity.is_isolated() {
             return 0;
         }
-        let MemberState { held, finished, overtaken_at, last_progress, .. } = &*self.member;
+        let MemberState { held, finished, extra_room, overtaken_at, last_progress, .. } = &*self.member;
         let max_room = MAX_MESSAGES_BEHIND_HANG.saturating_sub(held.len());
         if held.len() < limit || max_room == 0 || last_progress.elapsed() < MIN_HANG_TIME || has_waiting_members() {
             return limit.saturating_sub(held.len());
@@ -328,7 +334,7 @@ impl Locked<'_> {
         let mut activity = self.owner.activity.lock();
         let newest_acked = overtaken_at.and(activity.newest_acked);
         let begun = held.partition_point(|held| Some(held.delivered_at) < newest_acked);
-        let room = (limit + begun.max(*finished)).saturating_sub(held.len()).min(limit).min(max_room);
+        let room = (limit + extra_room + begun.max(*finished)).saturating_sub(held.len()).min(limit).min(max_room);
         if room == 0 {
             activity.blocked_since = activity.blocked_since.max(held.last().map(|held| held.delivered_at));
         }
