@@ -40,6 +40,9 @@ impl SharedGroups {
         let before = Vec::from_iter(requested.iter().map(|it| (it.name().to_owned(), self.is_shared(it.name()))));
         let result = update(requested);
         for (group, was_shared) in before {
+            if self.groups.contains(&group) {
+                self.postponed_deletions.cancel(&group);
+            }
             match (was_shared, self.is_shared(&group)) {
                 (false, true) => self.begin_sharing(&group),
                 (true, false) => self.end_sharing(&group, SharingEnd::AttributeRemoved),

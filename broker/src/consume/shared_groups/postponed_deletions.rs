@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use remoting::server::ConnHandle;
@@ -13,13 +14,22 @@ use remoting::server::ConnHandle;
 use super::{Member, SharedGroups};
 use crate::base::limits;
 
+/// An idle member of an ordinary group has pulled within this time, and so has created the group and its offsets again. A sharing
+/// member does that at once, although its operator may be about to stop it.
+const OFFSET_RESTORE_TIME: Duration = Duration::from_secs(20);
+
 /// The deleted groups that still have their offsets.
 #[derive(Default)]
 pub(super) struct PostponedDeletions {
-    /// Each group has the members that were running at its deletion.
-    groups: Mutex<HashMap<Box<str>, Vec<Arc<Member>>>>,
+    groups: Mutex<HashMap<Box<str>, PostponedDeletion>>,
     /// This lock is held while offsets are being deleted, so that an operator cannot create their group meanwhile.
     deleting: Mutex<()>,
+}
+
+struct PostponedDeletion {
+    /// These members were running at the deletion.
+    members: Vec<Arc<Member>>,
+    requested_at: Instant,
 }
 
 /// Says what the deletion of a group removes.
@@ -31,9 +41,14 @@ pub(crate) enum DeletionScope {
 
 impl PostponedDeletions {
     pub(super) fn note_unregistered(&self, group: &str, conn: &ConnHandle) {
-        if let Some(members) = self.groups.lock().get_mut(group) {
-            members.retain(|member| member.conn.id() != conn.id());
+        if let Some(deletion) = self.groups.lock().get_mut(group) {
+            deletion.members.retain(|member| member.conn.id() != conn.id());
         }
+    }
+
+    /// Lets a group keep its offsets, because an operator has created it again while its members run.
+    pub(super) fn cancel(&self, group: &str) {
+        self.groups.lock().remove(group);
     }
 }
 
@@ -56,26 +71,34 @@ impl SharedGroups {
             members = running.len(),
             "the offsets of a shared group stay until its members have stopped"
         );
-        self.postponed_deletions.groups.lock().insert(group.into(), running);
+        let deletion = PostponedDeletion { members: running, requested_at: Instant::now() };
+        self.postponed_deletions.groups.lock().insert(group.into(), deletion);
         Ok(())
     }
 
-    /// Passes each deleted group whose members have stopped to `delete_offsets`. A group that exists again keeps its offsets.
+    /// Passes each deleted group whose members have stopped to `delete_offsets`. A group that is still in use keeps its offsets.
     pub(crate) fn finish_deletions(&self, mut delete_offsets: impl FnMut(&str)) {
         let _deleting = self.postponed_deletions.deleting.lock();
         let mut groups = self.postponed_deletions.groups.lock();
-        groups.retain(|group, _| self.popper.is_master() && !self.groups.contains(group));
-        let due = Vec::from_iter(groups.extract_if(|_, members| !members.iter().any(|member| member.is_running())));
+        groups.retain(|group, deletion| {
+            let is_restored = deletion.requested_at.elapsed() >= OFFSET_RESTORE_TIME && self.groups.contains(group);
+            self.popper.is_master() && !is_restored
+        });
+        let due = Vec::from_iter(groups.extract_if(|_, it| !it.members.iter().any(|member| member.is_running())));
         limits::shrink_if_sparse(&mut groups);
         drop(groups);
         for (group, _) in due {
-            delete_offsets(&group);
+            let successors = self.consumers.membership(&group).map(|membership| membership.members).unwrap_or_default();
+            if !self.groups.contains(&group) || successors.iter().all(|member| !member.client.conn.is_open()) {
+                delete_offsets(&group);
+            }
         }
     }
 
     /// Returns the running members of a shared group, or those of a group whose deletion is already postponed.
     fn running_members(&self, group: &str) -> Vec<Arc<Member>> {
-        let mut members = self.postponed_deletions.groups.lock().get(group).cloned().unwrap_or_default();
+        let mut members =
+            self.postponed_deletions.groups.lock().get(group).map(|it| it.members.clone()).unwrap_or_default();
         if self.asks_members(group) {
             members.extend(self.table.read().get(group).iter().flat_map(|table| table.members.values().cloned()));
         }

@@ -91,6 +91,8 @@ async fn the_offsets_of_a_deleted_group_are_deleted_when_its_members_have_stoppe
             String::from_utf8_lossy(&all.body).contains("T@G")
         };
         master.ok(requests::set(requests::delete_group(GROUP), "cleanOffset", true)).await;
+        // A running member creates the group again, which must not keep the offsets.
+        b.heartbeat().await.unwrap();
         a.unregister().await;
         assert!(has_offsets().await);
         b.unregister().await;
