@@ -389,6 +389,11 @@ mod tests {
             "--set maxMessageSize=big: expected a whole number from -2147483648 to 2147483647"
         );
         assert!(setups(&["--set", "nonsense=1"]).unwrap_err().contains("KEY=VALUE"));
+        assert!(
+            setups(&["--set", "objectStoreSecretKey:hidden"])
+                .unwrap_err()
+                .starts_with("--set objectStoreSecretKey...: ")
+        );
         let misspelt = setups(&["--set", "objectStoreSecretKy=hidden"]).unwrap_err();
         assert!(misspelt.starts_with("--set objectStoreSecretKy=******: expected KEY=VALUE"), "{misspelt}");
         assert!(setups(&["--topic", "T:FAST"]).unwrap_err().contains("NORMAL, FIFO"));

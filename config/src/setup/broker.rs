@@ -92,7 +92,7 @@ impl BrokerSetup {
     ) -> Result<(Self, Vec<Warning>), OverrideError> {
         let (mut setup, mut warnings) = Self::read_file(path)?;
         for pair in overrides {
-            let (key, value) = pair.split_once('=').ok_or_else(|| OverrideError::Unknown(pair.clone()))?;
+            let (key, value) = pair.split_once('=').ok_or_else(|| OverrideError::without_value(pair))?;
             let key = key.trim();
             if !setup.set_in_fields(key, value)? && !ADDRESS_SERVER.contains(&key) {
                 return Err(OverrideError::Unknown(format!("{key}={}", secret::masked(key, value))));

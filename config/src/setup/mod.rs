@@ -69,6 +69,14 @@ pub enum OverrideError {
     Unknown(String),
 }
 
+impl OverrideError {
+    /// Returns the error for a text without `=`. It omits what follows another separator, which may be a secret.
+    fn without_value(text: &str) -> OverrideError {
+        let key = text.split([':', ' ']).next().unwrap_or_default();
+        OverrideError::Unknown(if key == text { key.to_owned() } else { format!("{key}...") })
+    }
+}
+
 /// Returns the entries of a file for the list that `mqadmin` shows; the structs' values then replace them.
 pub fn listed(properties: &Properties) -> BTreeMap<String, String> {
     properties.entries().map(|entry| (entry.key.clone(), entry.value.clone())).collect()
