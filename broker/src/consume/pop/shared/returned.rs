@@ -16,6 +16,8 @@ use crate::consume::pop::renewal::Renewal;
 pub(super) const RELEASE_DELAY: Duration = Duration::from_millis(300);
 /// A message is a suspect after so many of its members have crashed.
 const SUSPECT_CRASHES: u32 = 2;
+/// A member whose commit may be blocked gets no other suspect for this time, as long as a crash counts against neither.
+const MIN_SUSPECT_INTERVAL: Duration = Duration::from_millis(500);
 /// A member gets no other suspect for this time, unless it acknowledges the one that it holds.
 pub(super) const MIN_ISOLATION_TIME: Duration = Duration::from_secs(5);
 /// A message may need this time to kill its member.
@@ -92,9 +94,13 @@ impl DeliveryHistory {
         self.crashes > SUSPECT_CRASHES
     }
 
-    /// Returns for how long a member gets no other suspect than this one.
-    pub(super) fn isolation_time(self) -> Duration {
-        if self.is_next_crash_a_failure() { MAX_ISOLATION_TIME } else { MIN_ISOLATION_TIME }
+    /// Returns for how long a member gets no other suspect than this one. An earlier message that it holds may block the commit.
+    pub(super) fn isolation_time(self, holds_messages: bool) -> Duration {
+        match (self.is_next_crash_a_failure(), holds_messages) {
+            (true, false) => MAX_ISOLATION_TIME,
+            (false, true) => MIN_SUSPECT_INTERVAL,
+            _ => MIN_ISOLATION_TIME,
+        }
     }
 
     /// Returns how many crashes count as failed deliveries. The first one of a suspect does not.

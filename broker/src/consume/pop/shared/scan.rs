@@ -286,9 +286,8 @@ impl Scan<'_> {
                         break;
                     }
                     if history.is_suspect() {
-                        // An earlier message may block the commit of the suspect.
-                        let time = if holds_messages { MIN_ISOLATION_TIME } else { history.isolation_time() };
-                        suspect_slot = claim.member.activity.lock().admit_suspect(time);
+                        suspect_slot =
+                            claim.member.activity.lock().admit_suspect(history.isolation_time(holds_messages));
                         if suspect_slot.is_none() {
                             return Choice { must_wait: true, ..choice };
                         }
