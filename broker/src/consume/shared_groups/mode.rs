@@ -150,7 +150,7 @@ impl SharedGroups {
     }
 
     /// Whether members from before a restart or a failover may still be reconnecting.
-    fn has_earlier_members(&self, group: &str) -> bool {
+    pub(super) fn has_earlier_members(&self, group: &str) -> bool {
         self.offsets.topics_of(group).iter().any(|topic| self.popper.may_lack_members(group, topic))
     }
 }

@@ -9,10 +9,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use remoting::ResponseCode;
 use remoting::server::ConnHandle;
 
 use super::{Member, SharedGroups};
 use crate::base::limits;
+use crate::base::message::refusal::Refusal;
+use crate::consume::pop::shared::RECONNECT_TIME;
 
 /// An idle member of an ordinary group has pulled within this time, and so has created the group and its offsets again. A sharing
 /// member does that at once, although its operator may be about to stop it.
@@ -53,6 +56,20 @@ impl PostponedDeletions {
 }
 
 impl SharedGroups {
+    /// Checks that the broker knows whether a shared group has running members, before the group loses its offsets.
+    pub(crate) fn check_deletion(&self, group: &str, scope: DeletionScope) -> Result<(), Refusal> {
+        let may_have_members = || self.has_earlier_members(group) && self.running_members(group).is_empty();
+        if scope == DeletionScope::Settings || !self.asks_members(group) || !may_have_members() {
+            return Ok(());
+        }
+        let remark = format!(
+            "the group {group} must keep its offsets until its members could have reconnected, because it has shared queues \
+             and this broker has just become their master. Repeat the command in {} s",
+            RECONNECT_TIME.saturating_sub(self.popper.serving_time()).as_secs() + 1
+        );
+        Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark))
+    }
+
     /// Deletes a group through `delete`, which gets a smaller scope while the members of a shared group run.
     pub(crate) fn delete_group<E>(
         &self,

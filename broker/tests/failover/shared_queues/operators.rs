@@ -107,6 +107,18 @@ async fn the_offsets_of_a_deleted_group_are_deleted_when_its_members_have_stoppe
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_keeps_its_offsets_while_its_members_may_be_reconnecting() {
+    let (mut cluster, a, mut b) = two_members_with_messages().await;
+    drop(a);
+    cluster.broker(0).restart().await;
+    let output = cluster.mqadmin().run(&format!("deleteSubGroup -c {} -g G -r true", test_cluster::CLUSTER_NAME)).await;
+    assert!(output.code != 0 && output.stderr.contains("must keep its offsets"), "{output:?}");
+    b.reconnect(TestClient::new(cluster.addr(0)));
+    b.heartbeat().await.unwrap();
+    assert_eq!(consume_until(&mut b, &[FIRST], &bodies(0..4)).await[..4], bodies(0..4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_skip_removes_held_and_returned_messages() {
     let (mut cluster, a, mut b) = two_members_with_messages().await;
     drop(a);

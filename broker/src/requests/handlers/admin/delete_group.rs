@@ -88,6 +88,9 @@ impl DeleteGroup {
     fn delete(&self, cx: &Cx<'_>, list: &GroupList) -> Reply {
         let requested = if list.clean_offset { DeletionScope::SettingsAndOffsets } else { DeletionScope::Settings };
         for group in &list.group_name_list {
+            if let Err(refusal) = self.shared_groups.check_deletion(group, requested) {
+                return refusal.into();
+            }
             tracing::info!(group, peer = %cx.conn().client(), "an administrator deletes a consumer group");
             let deleted = self.shared_groups.delete_group(group, requested, |scope| match scope {
                 DeletionScope::SettingsAndOffsets => self.deleter.delete_group(group),

@@ -552,7 +552,7 @@ impl Scenario {
 
     /// Does what `mqadmin deleteSubGroup -c` does, with or without `-r`. The members may be stopped meanwhile.
     async fn recreate_groups(&mut self) {
-        let (removes_offsets, stops_members) = (self.random.bool(), self.random.bool());
+        let (mut removes_offsets, stops_members) = (self.random.bool(), self.random.bool());
         if stops_members {
             for index in (0..self.instance_count()).rev() {
                 self.stop_instance(index).await;
@@ -567,8 +567,14 @@ impl Scenario {
                 self.ledger.borrow_mut().delete_offsets();
             }
             self.ledger.borrow_mut().remove_attribute();
-            for Group { name, .. } in self.groups.iter().map(Rc::as_ref) {
-                master.ok(set(requests::delete_group(name), "cleanOffset", removes_offsets)).await;
+            // The shared group is first, because it may have to keep its offsets.
+            for Group { name, .. } in self.groups.iter().rev().map(Rc::as_ref) {
+                let response = master.call(set(requests::delete_group(name), "cleanOffset", removes_offsets)).await;
+                if response.code != 0 {
+                    assert!(response.remark.is_some_and(|remark| remark.contains("must keep its offsets")));
+                    removes_offsets = false;
+                    master.ok(requests::delete_group(name)).await;
+                }
                 for prefix in ["%RETRY%", "%DLQ%"] {
                     master.ok(requests::delete_topic(&format!("{prefix}{name}"))).await;
                 }

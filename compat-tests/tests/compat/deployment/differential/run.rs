@@ -283,7 +283,15 @@ impl Run<'_> {
 
     async fn recreate_groups(&mut self, options: &str) {
         self.read_dead_letters().await;
-        self.for_both_groups(&format!("deleteSubGroup -c {CLUSTER_NAME} {options}")).await;
+        let delete = |side: Side| format!("deleteSubGroup -c {CLUSTER_NAME} {options} -g {}", side.group());
+        // A new master rejects the deletion of a shared group's offsets for a while.
+        while let output = self.cluster.mqadmin().run(&delete(Side::Shared)).await
+            && output.code != 0
+        {
+            assert!(output.stderr.contains("must keep its offsets"), "{output:?}");
+            self.observe(OBSERVATION_TIME).await;
+        }
+        self.cluster.mqadmin().ok(&delete(Side::Ordinary)).await;
         self.create_groups().await;
         self.observe(OBSERVATION_TIME).await;
         self.ledger().delete_groups();
