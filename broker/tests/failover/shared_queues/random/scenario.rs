@@ -573,7 +573,7 @@ impl Scenario {
                 if response.code != 0 {
                     assert!(response.remark.is_some_and(|remark| remark.contains("must keep its offsets")));
                     removes_offsets = false;
-                    master.ok(requests::delete_group(name)).await;
+                    master.ok(set(requests::delete_group(name), "cleanOffset", false)).await;
                 }
                 for prefix in ["%RETRY%", "%DLQ%"] {
                     master.ok(requests::delete_topic(&format!("{prefix}{name}"))).await;
