@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ pub(super) struct PostponedDeletions {
     groups: Mutex<HashMap<Box<str>, PostponedDeletion>>,
     /// This lock is held while offsets are being deleted, so that an operator cannot create their group meanwhile.
     deleting: Mutex<()>,
+    /// A stopping broker closes connections itself, so they no longer say whether their members run.
+    is_stopping: AtomicBool,
 }
 
 struct PostponedDeletion {
@@ -104,12 +107,20 @@ impl SharedGroups {
         let due = Vec::from_iter(groups.extract_if(|_, it| !it.members.iter().any(|member| member.is_running())));
         limits::shrink_if_sparse(&mut groups);
         drop(groups);
+        if self.postponed_deletions.is_stopping.load(Ordering::SeqCst) {
+            return;
+        }
         for (group, _) in due {
             let successors = self.consumers.membership(&group).map(|membership| membership.members).unwrap_or_default();
             if !self.groups.contains(&group) || successors.iter().all(|member| !member.client.conn.is_open()) {
                 delete_offsets(&group);
             }
         }
+    }
+
+    /// Lets all deleted groups keep their offsets. A shutdown calls this before it closes a connection.
+    pub(crate) fn stop_deletions(&self) {
+        self.postponed_deletions.is_stopping.store(true, Ordering::SeqCst);
     }
 
     /// Returns the running members of a shared group, or those of a group whose deletion is already postponed.
