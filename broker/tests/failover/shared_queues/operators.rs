@@ -111,7 +111,7 @@ async fn a_group_keeps_its_offsets_while_its_members_may_be_reconnecting() {
     let (mut cluster, a, mut b) = two_members_with_messages().await;
     drop(a);
     cluster.broker(0).restart().await;
-    let output = cluster.mqadmin().run(&format!("deleteSubGroup -c {} -g G -r true", test_cluster::CLUSTER_NAME)).await;
+    let output = cluster.mqadmin().run(&format!("deleteSubGroup -b {} -g G -r true", cluster.addr(0))).await;
     assert!(output.code != 0 && output.stderr.contains("must keep its offsets"), "{output:?}");
     b.reconnect(TestClient::new(cluster.addr(0)));
     b.heartbeat().await.unwrap();
@@ -217,7 +217,9 @@ async fn a_slave_sends_a_member_back_to_the_master() {
     send(&cluster.client(0), 0..4).await;
     let mut member = Member::join("a", TestClient::new(cluster.addr(1))).await;
     member.caches.insert(FIRST, Default::default());
-    // The slave copies the group with the first message of an unknown topic.
+    // The slave may have copied the topic before the group existed. It copies both with the first message of an unknown topic.
+    cluster.client(0).ok(requests::create_topic("New", 1)).await;
+    cluster.client(0).send("New", 0, "", "new").await;
     eventually(async || {
         let pull = member.next_pull(FIRST).await.unwrap();
         let response = member.call(pull).await.unwrap();
