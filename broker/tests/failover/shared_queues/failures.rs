@@ -39,7 +39,7 @@ async fn a_message_that_kills_its_members_becomes_the_only_dead_letter() {
     })
     .await;
     assert_eq!(master.bodies(DEAD_LETTERS, 0).await, ["m001"]);
-    assert_eq!((consumed, deaths), (["m000", "m002", "m003"].map(String::from).to_vec(), 4));
+    assert_eq!((consumed, deaths), (["m000", "m002", "m003"].map(String::from).to_vec(), 6));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,6 +10,9 @@ use crate::consume::pop::order::Place;
 use crate::consume::pop::renewal::Renewal;
 use crate::consume::pop::{GroupQueue, Popper};
 
+/// A message gets at least so many retries for crashes, because something else may have killed the member that held it.
+const MIN_CRASH_RETRIES: u32 = 2;
+
 /// Says how a message has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::consume::pop) enum Failure {
@@ -72,6 +75,6 @@ impl Popper {
 
     pub(super) fn has_crashed_too_often(&self, group: &str, history: DeliveryHistory) -> bool {
         let max_retries = self.parts.groups.get(group).map(|group| u32::try_from(group.retry_max_times).unwrap_or(0));
-        max_retries.is_some_and(|max_retries| history.failed_deliveries() > max_retries)
+        max_retries.is_some_and(|max_retries| history.failed_deliveries() > max_retries.max(MIN_CRASH_RETRIES))
     }
 }
