@@ -216,7 +216,6 @@ impl Running {
     /// Stops the broker without a period for its clients. On return every acknowledged message is on disk and the
     /// store's directory is free.
     pub async fn stop(self) {
-        self.parts.shared_groups().stop_deletions();
         self.parts.link.unregister().await;
         self.close(CancellationToken::new()).await;
     }
@@ -225,7 +224,6 @@ impl Running {
     /// `enableShutdownGracefully` applies. Once `hurry` is cancelled it no longer waits for name servers and clients,
     /// but still for the disk.
     pub async fn stop_or_hurry(self, hurry: CancellationToken) {
-        self.parts.shared_groups().stop_deletions();
         hurry.run_until_cancelled(self.leave()).await;
         self.close(hurry).await;
     }

@@ -123,7 +123,7 @@ impl TaskSpawner<'_> {
         self.every("topics-save", |_| SECOND, retry_topic_saves);
         self.every("retry-topic-owners", |_| SECOND, reconcile_retry_topics(self.parts));
         let deleter = self.parts.deleter();
-        self.every("group-deletions", |_| SECOND, move |parts, _| off_worker(|| deleter.finish_group_deletions(parts.shared_groups())));
+        self.every("group-deletions", |_| SECOND, move |parts, _| deleter.finish_group_deletions(parts.shared_groups()));
         let mut members = MemberExpiry::new(self.parts.deleter());
         let interval = |parts: &Parts| millis(parts.config.load().subscription_expired_timeout / 10).min(60 * SECOND);
         self.every("member-group-expiry", interval, move |_, now| off_worker(|| members.run(now.monotonic)));

@@ -95,6 +95,11 @@ impl Member {
         self.is_main() && self.conn.is_open() && !self.has_left()
     }
 
+    /// Whether the main connection has closed although the member has not unregistered.
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.is_main() && !self.conn.is_open() && self.departure.get().is_none_or(|it| it.1 == ReturnCause::Crash)
+    }
+
     pub(super) fn note_unregistered(&self) {
         self.departure.get_or_init(|| (Instant::now(), ReturnCause::Other));
     }

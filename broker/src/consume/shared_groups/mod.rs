@@ -9,6 +9,7 @@ mod identification;
 mod member;
 mod mode;
 mod postponed_deletions;
+mod presence;
 mod report;
 mod subscriptions;
 
@@ -31,6 +32,7 @@ pub(crate) use self::member::Member;
 use self::member::Origin;
 pub(crate) use self::postponed_deletions::DeletionScope;
 use self::postponed_deletions::PostponedDeletions;
+use self::presence::RecentMembers;
 use self::report::ConsumerKind;
 use self::subscriptions::ReportedLists;
 use crate::access::clients::Consumers;
@@ -75,6 +77,7 @@ pub(crate) struct SharedGroups {
     consumers: Arc<Consumers>,
     ha: Arc<Ha>,
     table: RwLock<HashMap<Box<str>, GroupTable>>,
+    recent_members: RecentMembers,
     postponed_deletions: PostponedDeletions,
 }
 
@@ -104,7 +107,7 @@ impl SharedGroups {
     pub(crate) fn new(parts: SharedGroupsParts) -> SharedGroups {
         let SharedGroupsParts { identity, config, topics, static_topics, groups, offsets, consumers, ha, popper } =
             parts;
-        let (former_members, unconfirmed_until, table, postponed_deletions) = Default::default();
+        let (former_members, unconfirmed_until, table, recent_members, postponed_deletions) = Default::default();
         SharedGroups {
             popper,
             former_members,
@@ -118,6 +121,7 @@ impl SharedGroups {
             consumers,
             ha,
             table,
+            recent_members,
             postponed_deletions,
         }
     }
@@ -227,12 +231,13 @@ impl SharedGroups {
         if let Some(member) = self.find(group, conn) {
             member.note_unregistered();
         }
-        self.postponed_deletions.note_unregistered(group, conn);
+        self.recent_members.note_unregistered(group, conn);
     }
 
     /// Returns the messages of members that have left or are stuck at `now`.
     pub(crate) fn expire(self: &Arc<Self>, now: Instant) {
         self.former_members.expire(now);
+        self.recent_members.expire(now, |group| self.postponed_deletions.contains(group));
         let mut all = Vec::new();
         for (name, table) in &mut *self.table.write() {
             table.reported.expire(now);
@@ -324,6 +329,9 @@ impl SharedGroups {
     }
 
     fn remove(&self, group: &str, member: &Arc<Member>, cause: ReturnCause) {
+        if member.is_disconnected() {
+            self.recent_members.add(group, [member], Instant::now());
+        }
         let mut groups = self.table.write();
         if let Some(GroupTable { members, .. }) = groups.get_mut(group) {
             members.retain(|_, known| !Arc::ptr_eq(known, member));

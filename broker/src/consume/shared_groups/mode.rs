@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use remoting::ResponseCode;
 use remoting::attributes::{CONSUME_MODE, SHARED};
@@ -133,6 +134,7 @@ impl SharedGroups {
     }
 
     fn add_former_members(&self, group: &str, members: &HashMap<u64, Arc<Member>>) {
+        self.recent_members.add(group, members.values(), Instant::now());
         let mut clients: HashMap<u64, FormerClient> = HashMap::new();
         for member in members.values() {
             let may_have_shared =

@@ -108,14 +108,57 @@ async fn the_offsets_of_a_deleted_group_are_deleted_when_its_members_have_stoppe
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_keeps_its_offsets_while_its_members_may_be_reconnecting() {
-    let (mut cluster, a, mut b) = two_members_with_messages().await;
-    drop(a);
-    cluster.broker(0).restart().await;
-    let output = cluster.mqadmin().run(&format!("deleteSubGroup -b {} -g G -r true", cluster.addr(0))).await;
-    assert!(output.code != 0 && output.stderr.contains("must keep its offsets"), "{output:?}");
-    b.reconnect(TestClient::new(cluster.addr(0)));
-    b.heartbeat().await.unwrap();
-    assert_eq!(consume_until(&mut b, &[FIRST], &bodies(0..4)).await[..4], bodies(0..4));
+    for restarts in [false, true] {
+        let (mut cluster, a, mut b) = two_members_with_messages().await;
+        drop(a);
+        b.reconnect(TestClient::new(cluster.addr(0)));
+        if restarts {
+            cluster.broker(0).restart().await;
+        }
+        wait_until_disconnected(&cluster.client(0)).await;
+        let output = cluster.mqadmin().run(&format!("deleteSubGroup -b {} -g G -r true", cluster.addr(0))).await;
+        assert!(output.code != 0 && output.stderr.contains("must keep its offsets"), "{output:?}");
+        b.heartbeat().await.unwrap();
+        assert_eq!(consume_until(&mut b, &[FIRST], &bodies(0..4)).await[..4], bodies(0..4));
+    }
+}
+
+async fn wait_until_disconnected(master: &TestClient) {
+    let request = requests::request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", GROUP)]);
+    eventually(async || master.call(request.clone()).await.code == ResponseCode::CONSUMER_NOT_ONLINE.0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_without_messages_in_flight_loses_its_offsets_right_after_a_crash() {
+    let cluster = start(Cluster::builder()).await;
+    let master = cluster.client(0);
+    send(&master, 0..4).await;
+    let mut member = join(&cluster, "killed").await;
+    consume_rest(&master, &mut member, FIRST).await;
+    drop(member);
+    wait_until_disconnected(&master).await;
+    master.ok(requests::set(requests::delete_group(GROUP), "cleanOffset", true)).await;
+    alter(&master, SHARED).await;
+    let mut next = join(&cluster, "next").await;
+    assert_eq!(consume_rest(&master, &mut next, FIRST).await, bodies(0..4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_member_skips_nothing_if_its_group_has_stopped_sharing_just_before_the_deletion() {
+    for is_deleted_twice in [false, true] {
+        let (cluster, mut a, mut b) = two_members_with_messages().await;
+        let master = cluster.client(0);
+        b.consume_all(FIRST);
+        a.unregister().await;
+        match is_deleted_twice {
+            true => _ = master.ok(requests::set(requests::delete_group(GROUP), "cleanOffset", false)).await,
+            false => alter(&master, ORDINARY).await,
+        }
+        master.ok(requests::set(requests::delete_group(GROUP), "cleanOffset", true)).await;
+        alter(&master, SHARED).await;
+        b.heartbeat().await.unwrap();
+        assert_eq!(consume_until(&mut b, &[FIRST, RETRIES], &bodies(0..4)).await[..4], bodies(0..4));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

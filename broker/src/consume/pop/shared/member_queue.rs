@@ -390,6 +390,7 @@ impl Locked<'_> {
     fn return_from(&mut self, first: usize, cause: ReturnCause) {
         let Some(lease) = self.member.lease.as_ref().filter(|_| first < self.member.held.len()) else { return };
         let Some(returned) = self.state.sharing.under(lease) else { return };
+        self.member.finished = self.member.finished.min(first);
         for HeldMessage { message, mut history, .. } in self.member.held.drain(first..) {
             history.crashes += u32::from(cause == ReturnCause::Crash);
             if cause == ReturnCause::Crash && self.popper.has_crashed_too_often(&self.owner.queue.group, history) {

@@ -22,7 +22,7 @@ use crate::consume::pop::clock::{CheckpointId, Timestamp};
 use crate::consume::pop::in_flight::Batch;
 use crate::consume::pop::record::CheckPoint;
 use crate::consume::pop::renewal::Renewal;
-use crate::consume::pop::{Popper, QueueState, TopicKind, origin};
+use crate::consume::pop::{GroupQueue, Popper, QueueState, TopicKind, origin};
 
 /// `deleteSubGroup` deletes the retry topic after the group, and a running member may create the group again in between.
 const DELETION_DELAY: Duration = Duration::from_secs(5);
@@ -89,12 +89,21 @@ impl Popper {
             SharingEnd::AttributeRemoved => RELEASE_DELAY,
             SharingEnd::GroupDeleted => DELETION_DELAY,
         };
-        let subscriptions = self.topics.all().into_iter().filter(|subscription| &**subscription.group() == group);
-        for queue in subscriptions.flat_map(|subscription| subscription.queues()) {
+        for queue in self.queues_of(group) {
             if let Some(returned) = queue.lock().sharing.returned.take() {
                 returned.lease.release(delay);
             }
         }
+    }
+
+    /// Whether a group has held or returned messages.
+    pub(crate) fn has_messages_in_flight(&self, group: &str) -> bool {
+        self.queues_of(group).any(|queue| queue.lock().in_flight.messages() > 0)
+    }
+
+    fn queues_of(&self, group: &str) -> impl Iterator<Item = Arc<GroupQueue>> {
+        let subscriptions = self.topics.all().into_iter().filter(move |subscription| &**subscription.group() == group);
+        subscriptions.flat_map(|subscription| subscription.queues())
     }
 
     /// Releases the returned messages of a queue, because the group has only members with ordinary queues.
