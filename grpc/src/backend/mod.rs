@@ -86,6 +86,12 @@ pub trait Backend: Send + Sync + 'static {
         false
     }
 
+    /// Whether that broker's responses wait for the disk or for replicas.
+    #[doc(hidden)]
+    fn has_durable_sends(&self) -> bool {
+        false
+    }
+
     /// Whether it can serve calls.
     fn is_ready(&self) -> bool {
         true

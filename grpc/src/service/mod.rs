@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use self::namespaces::Namespaces;
 use self::sessions::Sessions;
 use crate::backend::Backend;
+use crate::transport::SendTurns;
 use crate::{Statistics, millis};
 
 /// The messages of a streaming call. An error ends the call with a gRPC status.
@@ -47,6 +48,7 @@ pub struct Service {
     pub(crate) statistics: Statistics,
     /// This token is cancelled during a suspension, and replaced after it.
     pub(crate) suspended: parking_lot::Mutex<CancellationToken>,
+    pub(crate) send_turns: Arc<SendTurns>,
     sessions: Sessions,
     queue_selector: send::QueueSelector,
     lite_rate_limiter: lite::RateLimiter,
@@ -71,6 +73,7 @@ impl Service {
             namespaces: Namespaces::new(namespaces),
             statistics: Statistics::default(),
             suspended: parking_lot::Mutex::default(),
+            send_turns: Arc::default(),
             sessions: Sessions::new(Budget::process()),
             queue_selector: send::QueueSelector::default(),
             lite_rate_limiter: lite::RateLimiter::default(),

@@ -64,7 +64,13 @@ impl Call {
     {
         Box::pin(async move {
             let result = match read_single(self.requests, self.complete_by).await {
-                Ok((request, _held)) => handle(request).await,
+                Ok((request, _held)) => {
+                    let Connection { service, send_order, .. } = &*self.open.connection;
+                    if self.open.rpc == Some(Rpc::SendMessage) && service.backend.has_durable_sends() {
+                        service.send_turns.take(send_order).await;
+                    }
+                    handle(request).await
+                }
                 Err(error) => Err(error),
             };
             Ok(self.open.respond_once(match result {

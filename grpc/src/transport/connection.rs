@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use remoting::server::http2::Account;
 
+use super::send_turns::SendOrder;
 use crate::{Peer, Service};
 
 /// What the calls of a connection share.
@@ -13,6 +14,7 @@ pub(super) struct Connection {
     pub(super) peer: Peer,
     /// The limit for a request message, both as it is sent and in memory.
     pub(super) max_request_bytes: usize,
+    pub(super) send_order: SendOrder,
 }
 
 impl Drop for Connection {
@@ -28,6 +30,6 @@ impl Connection {
         let peer = Peer { socket: conn.peer(), client: conn.client(), local: conn.local() };
         let configured = usize::try_from(service.config.grpc_max_inbound_message_size).unwrap_or_default();
         let max_request_bytes = configured.min(account.max_request_bytes());
-        Arc::new(Connection { service, account, peer, max_request_bytes })
+        Arc::new(Connection { service, account, peer, max_request_bytes, send_order: SendOrder::default() })
     }
 }

@@ -1,20 +1,19 @@
-//! Serves a connection with hyper: its HTTP/2 settings, the tasks of its calls, and its shutdown.
+//! Serves a connection with hyper: its HTTP/2 settings and its shutdown.
 
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Waker};
 use std::time::Duration;
 
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper_util::rt::TokioIo;
-use remoting::server::http2::{Account, Pipe, Serving};
+use remoting::server::http2::{Pipe, Serving};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::call::Responding;
 use super::connection::Connection;
+use super::executor::Calls;
 use super::response::ResponseBody;
 
 /// The flow-control window of a request. Data is taken out of it at once, and counted in the memory budget.
@@ -46,7 +45,8 @@ pub(super) fn serve(connection: Arc<Connection>, pipe: Pipe, dispatch: Dispatch)
         suspended.cancelled().await;
         conn.close();
     }));
-    let mut serving = Builder::new(Executor(account.clone()))
+    let mut calls = Calls::default();
+    let mut serving = Builder::new(calls.executor())
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_concurrent_streams(MAX_STREAMS)
@@ -56,12 +56,12 @@ pub(super) fn serve(connection: Arc<Connection>, pipe: Pipe, dispatch: Dispatch)
         .serve_connection(TokioIo::new(pipe), Dispatcher { connection, dispatch });
     Box::pin(async move {
         let _closer = closer;
-        let mut result = account.draining().run_until_cancelled(&mut serving).await;
+        let mut result = account.draining().run_until_cancelled(calls.run_with(&mut serving)).await;
         if result.is_none() {
             Pin::new(&mut serving).graceful_shutdown();
         }
         while result.is_none() {
-            result = tokio::time::timeout(GOAWAY_TIMEOUT, &mut serving).await.ok();
+            result = tokio::time::timeout(GOAWAY_TIMEOUT, calls.run_with(&mut serving)).await.ok();
             if account.is_idle() {
                 break;
             }
@@ -84,25 +84,5 @@ impl hyper::service::Service<http::Request<Incoming>> for Dispatcher {
 
     fn call(&self, request: http::Request<Incoming>) -> Responding {
         (self.dispatch)(&self.connection, request)
-    }
-}
-
-/// Runs a call on its connection's task, and spawns it only if it has to wait. So the responses to the requests of one
-/// read take one write, and no other thread is woken.
-#[derive(Clone)]
-struct Executor(Arc<Account>);
-
-impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Executor {
-    fn execute(&self, call: F) {
-        let mut call = Box::pin(call);
-        if call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready() {
-            return;
-        }
-        let account = self.0.clone();
-        tokio::spawn(poll_fn(move |cx| {
-            let progress = call.as_mut().poll(cx);
-            account.end_batch();
-            progress
-        }));
     }
 }

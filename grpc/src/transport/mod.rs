@@ -2,7 +2,8 @@
 //!
 //! | | |
 //! | --- | --- |
-//! | `http2` | HTTP/2 settings, the tasks of calls, and shutdown |
+//! | `http2` | HTTP/2 settings and shutdown |
+//! | `executor`, `send_turns` | when calls run |
 //! | `methods` | the table of methods |
 //! | `standard` | gRPC's health and reflection services |
 //! | `call` | the shapes of a call: unary, server stream, bidirectional stream |
@@ -14,11 +15,13 @@
 mod call;
 mod codec;
 mod connection;
+mod executor;
 mod expansion;
 mod http2;
 mod methods;
 mod request;
 mod response;
+mod send_turns;
 mod standard;
 mod statistics;
 #[cfg(test)]
@@ -29,6 +32,7 @@ use std::sync::Arc;
 use remoting::server::Router;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use send_turns::SendTurns;
 pub use statistics::Statistics;
 
 use crate::Service;

@@ -74,6 +74,11 @@ impl GroupCommit {
         }
     }
 
+    /// Counts a gRPC send as a read of its own. Such sends take turns, so few of them would share a write to the replicas.
+    pub(crate) fn count_call(&self) {
+        self.rate.count(clock::now);
+    }
+
     /// The appending thread calls this after each read, and sends the log to the replicas after [`Start::Now`].
     pub(super) fn appended(&self) -> Start {
         let (appends, end) = (Store::appends_of_this_thread(), self.store.wrote().get());
@@ -149,9 +154,13 @@ struct AppendRate {
 
 impl AppendRate {
     fn record(&self, log_end: u64, now_millis: impl FnOnce() -> u64) {
-        if self.log_end.fetch_max(log_end, Ordering::Relaxed) < log_end
-            && (self.appends.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(BUSY_APPENDS)
-        {
+        if self.log_end.fetch_max(log_end, Ordering::Relaxed) < log_end {
+            self.count(now_millis);
+        }
+    }
+
+    fn count(&self, now_millis: impl FnOnce() -> u64) {
+        if (self.appends.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(BUSY_APPENDS) {
             let now = now_millis();
             let elapsed = now.saturating_sub(self.measured_at_millis.swap(now, Ordering::Relaxed));
             self.is_busy.store(Duration::from_millis(elapsed) <= BUSY_PERIOD, Ordering::Relaxed);

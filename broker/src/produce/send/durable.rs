@@ -206,13 +206,20 @@ pub(crate) fn respond_when_durable(durable: Option<Durable>, reply: Reply) -> Ou
 }
 
 impl Durable {
+    /// Tells the group commit that the message has come with a gRPC call.
+    pub(crate) fn count_call(&self) {
+        if let Some(group_commit) = self.ha.group_commit() {
+            group_commit.count_call();
+        }
+    }
+
     /// Waits, and returns the code of the answer. A replication timeout takes precedence over a flush timeout.
     pub async fn reached(self) -> ResponseCode {
         self.reached_since(Instant::now()).await
     }
 
     /// The timeouts count from `start`.
-    async fn reached_since(self, start: Instant) -> ResponseCode {
+    pub(crate) async fn reached_since(self, start: Instant) -> ResponseCode {
         let flushed = async {
             // Returns false at once after a failed sync.
             let flushed = self.store.flushed().reached(self.end);

@@ -138,6 +138,10 @@ impl Backend for BrokerBackend {
         self.link.is_listener_address(host, port)
     }
 
+    fn has_durable_sends(&self) -> bool {
+        self.own.local.sender.waits_for_safety()
+    }
+
     fn is_slave(&self) -> bool {
         self.own.master.address().is_some()
     }

@@ -49,6 +49,7 @@ impl LocalBroker {
             (Sent { queue_offset: sent.queue_offset, log_offset, recall_handle }, sent.durable)
         })?;
         let Some(durable) = durable else { return Ok(sent) };
+        durable.count_call();
         // Boxed, so that the future of a send that does not wait stays small.
         match Box::pin(durable.reached()).await {
             ResponseCode::SUCCESS => Ok(sent),

@@ -161,3 +161,22 @@ async fn connections_beyond_the_budget_are_closed_and_the_others_keep_working() 
     until(|| running.service.statistics().connections() == 0).await;
     assert_eq!(code_of(&running.client().await, "SendMessage", &send_request(&[1])).await, Code::Ok);
 }
+
+/// A call that waits may hold a lock or a turn that the calls of other connections need.
+#[tokio::test]
+async fn the_calls_of_a_client_that_does_not_read_its_socket_continue() {
+    let options = ServerOptions { high_water: 256 * 1024, send_buffer: 64 * 1024, ..Default::default() };
+    let running = Running::start_with(options, Router::new(), dispatch);
+    let (mut from_server, mut to_server) = tokio::net::TcpStream::connect(running.address).await.unwrap().into_split();
+    let (client_end, relay_end) = tokio::io::duplex(4096);
+    let (mut from_client, mut to_client) = tokio::io::split(relay_end);
+    tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+    let client = Client::over(client_end).await.unwrap();
+    let heartbeat = client.start("Heartbeat", &()).await.unwrap();
+    let receive = client.start("ReceiveMessage", &receive_request(200)).await.unwrap();
+    until(|| running.service.statistics().calls().any(|(rpc, ..)| rpc == Rpc::Heartbeat)).await;
+    assert_eq!(running.service.statistics().open_calls(Rpc::ReceiveMessage), 1);
+    tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_client).await });
+    assert_eq!(status_of(heartbeat).await.code(), Code::Ok);
+    assert_eq!(receive.collect::<proto::ReceiveMessageResponse>().await.unwrap().len(), 201);
+}

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use super::{Opening, READS, Task};
 use crate::server::buffers::with_scratch;
 use crate::server::handle::ConnHandle;
-use crate::server::http2::{Account, Pipe, Serving};
+use crate::server::http2::{Account, Flow, Pipe, Serving};
 
 /// The beginning of the preface. As the length of a frame it would be 1.3 GB.
 const PREFACE: &[u8] = b"PRI ";
@@ -47,7 +47,7 @@ impl Wake for Wakeup {
 
 impl Http2 {
     /// Polls the future once, and writes its output. Returns ready if it needs no further poll for now.
-    fn poll(&mut self) -> Poll<()> {
+    fn poll(&mut self, flow: Flow) -> Poll<()> {
         let Some(serving) = &mut self.serving else { return Poll::Ready(()) };
         let conn = &self.wakeup.conn.0;
         self.wakeup.state.swap(POLLING, Ordering::AcqRel);
@@ -55,7 +55,8 @@ impl Http2 {
             self.account.draining().cancel();
         }
         let ended = with_scratch(|output| {
-            let ended = self.pipe.collect(output, || serving.as_mut().poll(&mut Context::from_waker(&self.waker)));
+            let ended =
+                self.pipe.collect(flow, output, || serving.as_mut().poll(&mut Context::from_waker(&self.waker)));
             conn.send(output);
             ended
         });
@@ -112,7 +113,7 @@ impl Task {
 
     /// Works until it has to wait. Returns ready when the connection is finished.
     pub(super) fn work_http2(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut due = true;
+        let (mut due, mut flow) = (true, Flow::Open);
         // Each read takes two turns: the second one finds that the handler has nothing left to do.
         for _ in 0..2 * READS {
             if self.flush(cx).is_break() {
@@ -123,10 +124,9 @@ impl Task {
             };
             let unread = http2.pipe.unread();
             self.held.set(unread);
-            if self.throttled() {
-                return Poll::Pending;
-            }
-            if unread == 0 {
+            let previous_flow = std::mem::replace(&mut flow, if self.throttled() { Flow::Paused } else { Flow::Open });
+            due |= flow != previous_flow;
+            if unread == 0 && flow == Flow::Open {
                 match self.poll_read(cx) {
                     Poll::Ready(true) => due = true,
                     // A socket has no peer after a reset.
@@ -138,7 +138,7 @@ impl Task {
             let Some(http2) = self.http2.as_mut().filter(|_| due) else { return Poll::Pending };
             // A read has replaced it.
             http2.account.publish_oldest_transfer();
-            due = http2.poll().is_pending();
+            due = http2.poll(flow).is_pending();
         }
         // This wakes the task again after the others.
         _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);

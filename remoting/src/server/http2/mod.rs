@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 pub use account::{Account, Buffered, CallKind, Exhausted, Health, Slot, Usage};
+pub(crate) use pipe::Flow;
 pub use pipe::Pipe;
 
 /// Creates the future that serves a connection. The connection closes when the future ends, and the future is dropped

@@ -22,6 +22,16 @@ pub struct Pipe(Arc<Mutex<Buffers>>);
 struct Buffers {
     input: BytesMut,
     output: Vec<u8>,
+    flow: Flow,
+}
+
+/// Says whether the handler can read and write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Flow {
+    #[default]
+    Open,
+    /// The peer does not read its responses. The calls continue, because one may hold something that other connections wait for.
+    Paused,
 }
 
 impl Pipe {
@@ -42,8 +52,11 @@ impl Pipe {
     }
 
     /// Appends to `output` what `poll` writes, so that an idle connection needs no buffer.
-    pub(crate) fn collect<R>(&self, output: &mut Vec<u8>, poll: impl FnOnce() -> R) -> R {
-        std::mem::swap(&mut self.0.lock().output, output);
+    pub(crate) fn collect<R>(&self, flow: Flow, output: &mut Vec<u8>, poll: impl FnOnce() -> R) -> R {
+        let mut buffers = self.0.lock();
+        buffers.flow = flow;
+        std::mem::swap(&mut buffers.output, output);
+        drop(buffers);
         let result = poll();
         std::mem::swap(&mut self.0.lock().output, output);
         result
@@ -52,8 +65,8 @@ impl Pipe {
 
 impl AsyncRead for Pipe {
     fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let input = &mut self.0.lock().input;
-        if input.is_empty() {
+        let Buffers { input, flow, .. } = &mut *self.0.lock();
+        if input.is_empty() || *flow == Flow::Paused {
             return Poll::Pending;
         }
         let len = input.len().min(buffer.remaining());
@@ -68,7 +81,10 @@ impl AsyncRead for Pipe {
 
 impl AsyncWrite for Pipe {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let output = &mut self.0.lock().output;
+        let Buffers { output, flow, .. } = &mut *self.0.lock();
+        if *flow == Flow::Paused {
+            return Poll::Pending;
+        }
         if output.len() >= MAX_OUTPUT {
             cx.waker().wake_by_ref();
             return Poll::Pending;
