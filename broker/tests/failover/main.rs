@@ -4,6 +4,7 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod ack_batches;
 mod acknowledgements;
 mod backup;
 mod candidates;

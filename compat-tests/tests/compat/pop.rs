@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::{
-    Admin, Broker, BrokerOptions, Connection, Frame, Namesrv, Scenarios, ServerKind, Servers, until,
+    Admin, Broker, BrokerOptions, Connection, Frame, Namesrv, Scenarios, ServerKind, Servers, java_servers, until,
 };
 use store::record::RecordView;
 
@@ -24,6 +24,17 @@ pub(crate) struct Taken {
     handle: String,
     /// From then on the message may come again, in spite of an acknowledgement.
     visible: Instant,
+}
+
+impl Taken {
+    fn request(&self, code: i32) -> Frame {
+        Frame::request(code)
+            .field("consumerGroup", GROUP)
+            .field("topic", &self.topic)
+            .field("queueId", &self.queue)
+            .field("offset", &self.offset)
+            .field("extraInfo", &self.handle)
+    }
 }
 
 /// A pop consumer over one connection.
@@ -90,13 +101,7 @@ impl Consumer {
     }
 
     fn about(&mut self, code: i32, taken: &Taken, more: &[(&str, &str)]) -> Frame {
-        let request = Frame::request(code)
-            .field("consumerGroup", GROUP)
-            .field("topic", &taken.topic)
-            .field("queueId", &taken.queue)
-            .field("offset", &taken.offset)
-            .field("extraInfo", &taken.handle);
-        let request = more.iter().fold(request, |request, (name, value)| request.field(name, value));
+        let request = more.iter().fold(taken.request(code), |request, (name, value)| request.field(name, value));
         let answer = self.0.call(&request);
         assert_eq!(answer.code, 0, "{:?}", answer.remark);
         answer
@@ -174,6 +179,30 @@ fn killed_while_messages_are_popped() {
         Consumer::new(&broker).drain(&mut open, &mut acked);
     }
     assert!(!acked.is_empty(), "no acknowledgement was in time");
+}
+
+#[test]
+#[ignore = "slow"]
+fn java_reads_acknowledgements_that_share_a_record() {
+    let (_permit, namesrv) = (java_servers(1), Namesrv::start());
+    let options = BrokerOptions::new("broker-a").kind(ServerKind::FerroMq).set("flushDiskType", "SYNC_FLUSH");
+    let mut broker = Broker::start(&options, &[&namesrv]);
+    broker.create_topic(TOPIC, 1, "");
+    let mut consumer = Consumer::new(&broker);
+    for number in 0..8 {
+        consumer.send(0, &number.to_string());
+    }
+    let mut taken = consumer.pop(30_000, 0);
+    let unacknowledged = taken.remove(3).body;
+    consumer.0.write(&Vec::from_iter(taken.iter().flat_map(|taken| taken.request(ACK_MESSAGE).encode())));
+    for _ in &taken {
+        assert_eq!(consumer.0.receive(Duration::from_secs(20)).unwrap().code, 0);
+    }
+    broker.stop();
+    broker.start_again_as(ServerKind::Java, &[&namesrv]);
+    let (mut consumer, mut acked) = (Consumer::new(&broker), taken.into_iter().map(|taken| taken.body).collect());
+    consumer.drain(&mut [unacknowledged].into(), &mut acked);
+    assert!(consumer.pop(30_000, 3000).is_empty());
 }
 
 /// Java's push consumer in pop mode: members join, leave and die, and a message fails once.

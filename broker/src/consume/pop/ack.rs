@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use remoting::ResponseCode;
 use thiserror::Error;
+use tokio::time::Instant;
 
 use super::clock::{CheckpointId, Timestamp};
 use super::flush::Written;
@@ -55,6 +56,9 @@ impl Popper {
     /// See [`AckError`].
     pub async fn acknowledge(self: &Arc<Self>, handle: &ReceiptHandle<'_>) -> Result<(), AckError> {
         self.check_handle(handle)?;
+        if self.batches_acks(&handle.checkpoint) {
+            return self.ack_in_batch(handle.place(), &handle.checkpoint, handle.offset).await;
+        }
         let durable = self.ack_offsets(handle.place(), &handle.checkpoint, &[handle.offset])?;
         self.parts.store.dispatch();
         Ok(Self::confirm_ack(durable).await?)
@@ -89,8 +93,13 @@ impl Popper {
 
     /// Waits until an acknowledgement is flushed and replicated as configured.
     pub(crate) async fn confirm_ack(durable: Option<Durable>) -> Result<(), Refusal> {
+        if durable.is_none() { Ok(()) } else { Box::pin(Self::confirm_ack_since(durable, Instant::now())).await }
+    }
+
+    /// As [`Popper::confirm_ack`], with timeouts that count from `start`.
+    pub(super) async fn confirm_ack_since(durable: Option<Durable>, start: Instant) -> Result<(), Refusal> {
         let Some(durable) = durable else { return Ok(()) };
-        match durable.reached().await {
+        match durable.reached_since(start).await {
             ResponseCode::SUCCESS => Ok(()),
             code => Err(Refusal::new(code, "the acknowledgement was not flushed or replicated in time")),
         }

@@ -81,6 +81,9 @@ impl Popper {
         let scope = if all { FlushScope::All } else { FlushScope::Due(Timestamp(now)) };
         let _flushing = self.dirty.flushing.lock();
         let log_end = self.parts.store.wrote().get();
+        if all {
+            self.ack_batches.write();
+        }
         self.parts.order.follow_owners(self.owners.generation());
         self.parts.order.flush_journal(if all { i64::MAX } else { now });
         self.flush_confirmations();

@@ -7,7 +7,7 @@
 //! | | |
 //! | --- | --- |
 //! | `request`, `fetch`, `ready`, `long_poll` | a pop is validated, reads queues, and waits if they are empty |
-//! | `ack` | acknowledgements, and changes of the invisible time |
+//! | `ack`, `ack_batch` | acknowledgements, and changes of the invisible time |
 //! | `subscriptions`, `queue`, `in_flight` | the state in memory: per group and topic, per queue, per checkpoint |
 //! | `watched` | the queues of wide topics, where groups without messages have no such state |
 //! | `flush`, [`revive_log`], [`recovery`] | that state goes to the commit log, and comes back after a restart |
@@ -21,6 +21,7 @@
 //! | `admin` | resets and deletions |
 
 mod ack;
+mod ack_batch;
 mod admin;
 mod clock;
 pub(crate) mod deadlines;

@@ -12,6 +12,7 @@ use store::{Queue, ReadError, ReadFilter, ReadRequest, ReadResult, Store};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 
+use super::ack_batch::AckBatches;
 use super::clock::{CheckpointId, PopClock, Timestamp};
 use super::flush::DirtyQueues;
 use super::former_names::FormerNames;
@@ -88,6 +89,7 @@ pub struct Popper {
     pub(super) undispatched: Notify,
     pub(crate) runtime: Handle,
     pub(super) dirty: DirtyQueues,
+    pub(super) ack_batches: AckBatches,
     pub(super) flush_times: FlushTimes,
     /// Messages that were visible before this time (ms since the epoch) are delivered again.
     pub(super) revived: AtomicI64,
@@ -127,6 +129,7 @@ impl Popper {
             undispatched: Notify::new(),
             runtime: Handle::current(),
             dirty: DirtyQueues::default(),
+            ack_batches: AckBatches::default(),
             flush_times: FlushTimes::default(),
             revived: AtomicI64::default(),
             revive_progress: Mutex::default(),

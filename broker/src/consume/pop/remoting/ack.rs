@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use remoting::ResponseCode;
 use remoting::body::batch_ack::BatchAck;
 use remoting::header::{AckMessage, ChangeInvisibleTime, ChangeInvisibleTimeResponse};
-use remoting::server::ConnHandle;
+use remoting::server::{ConnHandle, Outcome};
+use remoting::{Reply, ResponseCode};
 
 use super::NOT_SET;
 use crate::base::message::refusal::Refusal;
@@ -20,15 +20,53 @@ impl Popper {
     /// # Errors
     /// The message or the handle does not exist, or the acknowledgement cannot be stored.
     pub fn ack(self: &Arc<Self>, request: &AckMessage<'_>, conn: &ConnHandle) -> Result<Option<Durable>, Refusal> {
+        let (place, handle) = self.check_ack(request, conn)?;
+        self.ack_offsets(place, &handle, &[request.offset]).map_err(|error| self.rejection(error, place, conn))
+    }
+
+    /// As [`Popper::ack`], and responds. The acknowledgement may share its record with others.
+    pub(crate) fn respond_to_ack(self: &Arc<Self>, request: &AckMessage<'_>, conn: &ConnHandle) -> Outcome {
+        let (place, handle) = match self.check_ack(request, conn) {
+            Ok(checked) => checked,
+            Err(refusal) => return refusal.into(),
+        };
+        if !self.batches_acks(&handle) {
+            let written = self.ack_offsets(place, &handle, &[request.offset]);
+            return Self::respond_when_confirmed(written.map_err(|error| self.rejection(error, place, conn)));
+        }
+        let confirmed = self.ack_in_batch(place, &handle, request.offset);
+        Outcome::Later(Box::pin(async {
+            match confirmed.await {
+                Ok(()) => Reply::ok(),
+                Err(AckError::Rejected(refusal)) => refusal.into(),
+                Err(error) => Reply::error(ResponseCode::NO_MESSAGE, error.to_string()),
+            }
+        }))
+    }
+
+    /// Responds when a written acknowledgement is flushed and replicated as configured.
+    pub(crate) fn respond_when_confirmed(written: Result<Option<Durable>, Refusal>) -> Outcome {
+        match written {
+            Ok(None) => Reply::ok().into(),
+            Ok(durable) => Outcome::Later(Box::pin(async {
+                Popper::confirm_ack(durable).await.map_or_else(Reply::from, |()| Reply::ok())
+            })),
+            Err(refusal) => refusal.into(),
+        }
+    }
+
+    fn check_ack<'r>(
+        &self,
+        request: &'r AckMessage<'_>,
+        conn: &ConnHandle,
+    ) -> Result<(Place<'r>, Handle<'r>), Refusal> {
         let (topic, queue_id, offset) = (request.topic.as_ref(), request.queue_id, request.offset);
         let (min, max) = self.offset_range(topic, queue_id, conn)?;
         if !(min..=max).contains(&offset) {
             let remark = format!("offset is illegal, key:{topic}@{queue_id}, commit:{offset}, store:{min}~{max}");
             return Err(Refusal::new(ResponseCode::NO_MESSAGE, remark));
         }
-        let place = Place { topic, group: &request.consumer_group, queue_id };
-        let handle = Handle::parse(&request.extra_info)?;
-        self.ack_offsets(place, &handle, &[offset]).map_err(|error| self.rejection(error, place, conn))
+        Ok((Place { topic, group: &request.consumer_group, queue_id }, Handle::parse(&request.extra_info)?))
     }
 
     /// Acknowledges several messages of one pop. Unknown queues and offsets are ignored, as in Java.

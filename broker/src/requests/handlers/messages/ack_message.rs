@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
+use remoting::RequestCode;
 use remoting::header::AckMessage;
 use remoting::server::{Cx, Handler, Lane, Outcome};
-use remoting::{Reply, RequestCode};
 
 use crate::consume::lite::LiteTopics;
 use crate::consume::pop::Popper;
-use crate::produce::send::Durable;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::lite;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
@@ -34,17 +33,9 @@ impl Handler for Ack {
     type Request<'a> = AckMessage<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        match lite::ack::acknowledge(&self.lite, &request).unwrap_or_else(|| self.popper.ack(&request, cx.conn())) {
-            Ok(durable) => confirm(durable),
-            Err(refusal) => refusal.into(),
+        match lite::ack::acknowledge(&self.lite, &request) {
+            Some(written) => Popper::respond_when_confirmed(written),
+            None => self.popper.respond_to_ack(&request, cx.conn()),
         }
     }
-}
-
-/// Responds when the acknowledgement is flushed and replicated as configured.
-pub(super) fn confirm(durable: Option<Durable>) -> Outcome {
-    if durable.is_none() {
-        return Reply::ok().into();
-    }
-    Outcome::Later(Box::pin(async { Popper::confirm_ack(durable).await.map_or_else(Reply::from, |()| Reply::ok()) }))
 }

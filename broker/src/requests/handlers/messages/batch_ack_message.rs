@@ -8,7 +8,6 @@ use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
-use super::ack_message::confirm;
 use crate::consume::pop::Popper;
 use crate::requests::handlers::access::{Access, Action, Names, Unreadable};
 use crate::requests::handlers::answers::bad_body;
@@ -59,6 +58,6 @@ impl Handler for BatchAck {
                 Err(refusal) => return refusal.into(),
             }
         }
-        confirm(durable)
+        Popper::respond_when_confirmed(Ok(durable))
     }
 }
