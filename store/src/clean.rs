@@ -6,6 +6,7 @@
 //! `destroyMapedFileIntervalForcibly` and `redeleteHangedFileInterval` have no effect. A file that the system
 //! refuses to delete is tried again in the next round.
 
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -20,13 +21,15 @@ use crate::error::StoreError;
 use crate::index::Index;
 use crate::queue::{Queue, QueueTable};
 use crate::retention_gate::{DeletionReason, RETENTION_BLOCKED, ReleaseRequest, RetentionGate};
-use crate::segment::Segment;
+use crate::segment::{ExpiredFile, Segment};
 
 /// The number of rounds for which a request to delete expired files is valid, as in Java.
 const ASKED_ROUNDS: u32 = 20;
 /// A round waits so long for the broker to release a file.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The cleaner pauses so long before it frees the next part of a deleted file (ms).
+const RECLAIM_PAUSE_MILLIS: i32 = 20;
 
 /// The state of the cleaner between rounds.
 pub(crate) struct Cleaner {
@@ -284,8 +287,15 @@ fn delete_old(
             }
             flushed => flushed?,
         }
+        // A disk that is nearly full needs the space now.
+        let expired = log.segments().first().filter(|_| !at_once).and_then(|first| ExpiredFile::open(first.path()));
         if !log.segments().delete_one(is_old)? {
             break;
+        }
+        if let Some(expired) = expired {
+            let pause =
+                || if pace.pause(RECLAIM_PAUSE_MILLIS) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) };
+            expired.free_in_steps(pause);
         }
         gone += 1;
         if gone >= most || !pace.pause(config.delete_commit_log_files_interval) {
