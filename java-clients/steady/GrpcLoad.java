@@ -3,8 +3,10 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.function.Consumer;
 import org.apache.rocketmq.client.apis.ClientConfiguration;
+import org.apache.rocketmq.client.apis.ClientConfigurationBuilder;
 import org.apache.rocketmq.client.apis.ClientException;
 import org.apache.rocketmq.client.apis.ClientServiceProvider;
+import org.apache.rocketmq.client.apis.StaticSessionCredentialsProvider;
 import org.apache.rocketmq.client.apis.consumer.ConsumeResult;
 import org.apache.rocketmq.client.apis.consumer.FilterExpression;
 import org.apache.rocketmq.client.apis.producer.Producer;
@@ -15,12 +17,23 @@ public final class GrpcLoad extends Steady {
     private static final Duration REQUEST_TIMEOUT = Duration.ofSeconds(10);
 
     private final ClientServiceProvider sdk = ClientServiceProvider.loadService();
-    private final ClientConfiguration configuration =
-        ClientConfiguration.newBuilder().setEndpoints(ADDRESS).enableSsl(false).setRequestTimeout(REQUEST_TIMEOUT).build();
+    private final ClientConfiguration configuration = configuration();
     private final Producer producer;
 
     private GrpcLoad() throws ClientException {
         producer = sdk.newProducerBuilder().setClientConfiguration(configuration).setTopics(TOPIC).build();
+    }
+
+    private static ClientConfiguration configuration() {
+        ClientConfigurationBuilder builder = ClientConfiguration.newBuilder()
+            .setEndpoints(ADDRESS)
+            .enableSsl(Boolean.getBoolean("tls.enable"))
+            .setRequestTimeout(REQUEST_TIMEOUT);
+        String user = System.getProperty("steady.user");
+        if (user != null) {
+            builder.setCredentialProvider(new StaticSessionCredentialsProvider(user, System.getProperty("steady.password")));
+        }
+        return builder.build();
     }
 
     public static void main(String[] args) throws Exception {

@@ -53,9 +53,8 @@ impl Backlog {
     pub(crate) async fn consume(self, end: Instant, counters: Rc<Counters>) -> io::Result<()> {
         let Backlog { broker, topic, group, queue_id, mode } = &self;
         let client = connect(broker).await?;
-        let properties = json!({"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY", "PROP_CONSUMEORDERLY": "false", "messageModel": "CLUSTERING"});
-        let report = json!({"properties": properties}).to_string();
-        let responder = tokio::task::spawn_local(client.respond_to_all(RequestCode::GET_CONSUMER_RUNNING_INFO, report));
+        let responder = client.respond_to_all(RequestCode::GET_CONSUMER_RUNNING_INFO, push_consumer_report());
+        let responder = tokio::task::spawn_local(responder);
         client.heartbeat(&format!("member-{queue_id}"), group, &[topic]).await;
         let queue_end = client.max_offset(topic, *queue_id).await;
         let mut offset = client.offset(group, topic, *queue_id).await.unwrap_or(0).max(0);
@@ -78,6 +77,13 @@ impl Backlog {
         responder.abort();
         Ok(())
     }
+}
+
+/// Returns the response to GET_CONSUMER_RUNNING_INFO with which a client may share queues.
+pub(crate) fn push_consumer_report() -> String {
+    let properties =
+        json!({"PROP_CONSUME_TYPE": "CONSUME_PASSIVELY", "PROP_CONSUMEORDERLY": "false", "messageModel": "CLUSTERING"});
+    json!({"properties": properties}).to_string()
 }
 
 async fn connect(broker: &str) -> io::Result<TestClient> {

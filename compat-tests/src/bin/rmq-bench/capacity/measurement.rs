@@ -14,6 +14,8 @@ use crate::warm::Filler;
 
 const MAX_SEND_P99_MS: f64 = 20.0;
 const MAX_DELIVERY_P99_MS: f64 = 50.0;
+/// A rate is tried so often if it meets a stall. A virtual disk stalls every few seconds under load, also for other programs.
+const MAX_ATTEMPTS: usize = 3;
 /// A load with a rate may have the sends of this time in flight, so only a send that is late anyway waits for a slot.
 const IN_FLIGHT_TIME: Duration = Duration::from_millis(40);
 /// The generator's own sign of saturation would also count its waits for the cores that it shares with the servers.
@@ -78,8 +80,11 @@ fn measure(testbed: &mut Testbed<'_>) -> Result<Outcome, Error> {
         return Ok(Outcome { metrics: first.metrics, ..outcome });
     }
     let best = highest_rate(first.metrics[&Metric::Rate], options.steps, |rate| {
-        let step = testbed.run("search", load(options, Some(rate)));
-        step.map_err(|error| outcome.warnings.push(format!("at {rate}/s: {error}"))).ok().filter(is_sustained)
+        let attempt = |_| {
+            let step = testbed.run("search", load(options, Some(rate)));
+            step.map_err(|error| outcome.warnings.push(format!("at {rate}/s: {error}"))).ok()
+        };
+        (0..MAX_ATTEMPTS).map_while(attempt).find(|step| !has_stalled(step)).filter(is_sustained)
     });
     if let Some(best) = best {
         outcome.metrics = best.metrics;
@@ -101,4 +106,9 @@ fn is_sustained(step: &Step) -> bool {
     step.unsent == 0
         && step.metrics[&Metric::SendP99Ms] < MAX_SEND_P99_MS
         && step.metrics[&Metric::DeliveryP99Ms] < MAX_DELIVERY_P99_MS
+}
+
+/// Whether most sends were fast, and a few were far too slow. An overloaded server delays most of them.
+fn has_stalled(step: &Step) -> bool {
+    step.metrics[&Metric::SendP50Ms] < MAX_SEND_P99_MS / 2.0 && step.metrics[&Metric::SendP99Ms] > 2.0 * MAX_SEND_P99_MS
 }

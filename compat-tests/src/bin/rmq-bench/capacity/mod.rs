@@ -1,6 +1,7 @@
 //! `cargo xtask bench capacity`: the highest rate with low latency, and its cost. The servers and the tables are those of
 //! `steady`, and the load generator is that of `mqadmin bench`. `docs/internals/benchmarks.md` has the method.
 
+mod group_driver;
 mod measurement;
 mod search;
 mod testbed;
@@ -34,7 +35,7 @@ const SUMMARY_METRICS: [Metric; 6] = [
 
 #[derive(StructOpt)]
 pub(crate) struct Options {
-    /// Layouts, separated by commas: single, replicas, secure, grpc [default: all]
+    /// Layouts, separated by commas: single, replicas, secure, pop, shared, grpc [default: all]
     #[structopt(long, use_delimiter = true, parse(try_from_str = parse_layout))]
     layouts: Vec<Layout>,
     #[structopt(flatten)]

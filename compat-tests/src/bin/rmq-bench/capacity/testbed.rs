@@ -11,13 +11,14 @@ use admin::load::{Generator, Load, Outcome, RemotingDriver};
 use admin::{Admin, Credentials, Settings};
 use test_support::block_on;
 
+use super::group_driver::{GroupDriver, GroupMode};
 use super::{Error, Layout, Options};
 use crate::figures::{CompilerUsage, Usage};
 use crate::grpc::driver::GrpcDriver;
 use crate::kafka::driver::KafkaDriver;
 use crate::servers::Store;
 use crate::steady::deployment::Nodes;
-use crate::steady::loads::{APPLICATION_USER, BODY_BYTES, Contender, Protocol, TOPIC, Variant};
+use crate::steady::loads::{APPLICATION_USER, BODY_BYTES, Consumption, Contender, Protocol, TOPIC, Variant};
 use crate::steady::results::Metric;
 use crate::summary::rounded;
 
@@ -138,7 +139,15 @@ impl<'a> Testbed<'a> {
                     producers_per_broker: producers,
                     consumers_per_broker: threads,
                 };
-                Generator::start(driver, threads, RESPONSE_TIMEOUT)?
+                let mode = match self.layout.consumption {
+                    Consumption::Default => None,
+                    Consumption::Pop => Some(GroupMode::Pop),
+                    Consumption::SharedQueues => Some(GroupMode::SharedQueues),
+                };
+                match mode {
+                    Some(mode) => Generator::start(GroupDriver { sends: driver, mode }, threads, RESPONSE_TIMEOUT)?,
+                    None => Generator::start(driver, threads, RESPONSE_TIMEOUT)?,
+                }
             }
         };
         generator.run(PROBE)?;

@@ -4,12 +4,13 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use ::grpc::proto::Code;
 use admin::Error;
 use admin::load::{Deliveries, Driver, Task, Ticket, Window};
-use futures_util::future::{FutureExt, try_join_all};
+use futures_util::future::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::load::Session;
@@ -17,8 +18,10 @@ use super::tls;
 use crate::steady::loads::{APPLICATION_USER, BODY_BYTES, TOPIC};
 
 /// Each consumer receives up to 32 messages at a time.
-const CONSUMERS: usize = 16;
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const CONSUMERS: usize = 16;
+/// This is the default of the Java SDK. A message stays in the cache until its acknowledgement has succeeded.
+const MAX_CACHED_MESSAGES: usize = 1024;
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct GrpcDriver {
@@ -73,17 +76,22 @@ async fn produce(session: Session, window: Window) -> Result<Infallible, Error> 
     }
 }
 
-/// As in the SDKs, the next receive overlaps the acknowledgements.
+/// As in the SDKs' push consumers, the next receive does not wait for the acknowledgements while the cache has room.
 async fn consume(session: Session, deliveries: Deliveries) -> Result<Infallible, Error> {
-    let receive = async || {
-        let messages = session.receive().await.map_err(failure)?;
-        messages.iter().for_each(|message| deliveries.record(&message.body));
-        Ok(messages)
-    };
     let ack = |message| session.ack(message).map(|result| require_ok("an acknowledgement", result));
-    let (mut messages, mut heartbeat_at) = (Vec::new(), Instant::now());
+    let (mut receive, mut acks) = (pin!(session.receive()), FuturesUnordered::new());
+    let mut heartbeat_at = Instant::now();
     loop {
-        (messages, _) = tokio::try_join!(receive(), try_join_all(messages.into_iter().map(ack)))?;
+        tokio::select! {
+            messages = &mut receive, if acks.len() < MAX_CACHED_MESSAGES => {
+                receive.set(session.receive());
+                for message in messages.map_err(failure)? {
+                    deliveries.record(&message.body);
+                    acks.push(ack(message));
+                }
+            }
+            Some(result) = acks.next() => result?,
+        }
         if heartbeat_at.elapsed() > HEARTBEAT_INTERVAL {
             require_ok("a heartbeat", session.heartbeat().await)?;
             heartbeat_at = Instant::now();

@@ -72,7 +72,7 @@ impl Nodes {
             }
             Contender::Kafka => Nodes::Kafka(start_kafka(homes, "")?),
             Contender::KafkaFsync => Nodes::Kafka(start_kafka(homes, "log.flush.interval.messages=1")?),
-            Contender::Floor => Nodes::Floor(FloorNode::start_group(load.durability, homes)?),
+            Contender::Floor => Nodes::Floor(FloorNode::start_group(load, homes)?),
         })
     }
 

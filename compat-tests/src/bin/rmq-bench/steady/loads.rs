@@ -18,6 +18,7 @@ const DEFAULTS: Load = Load {
     rate: 2000,
     groups: 1,
     protocol: Protocol::Remoting,
+    consumption: Consumption::Default,
     durability: Durability::AsyncFlush,
     variant: Variant::Plain,
 };
@@ -25,15 +26,18 @@ const REPLICAS: Load =
     Load { name: "replicas", label: "three replicas", rate: 500, durability: Durability::ThreeReplicas, ..DEFAULTS };
 const SECURE: Load =
     Load { name: "secure", label: "three replicas, TLS and ACLs", variant: Variant::TlsAndAcls, ..REPLICAS };
+const SECURE_GRPC: Load =
+    Load { name: "secure-grpc", label: "three replicas, TLS and ACLs, gRPC", protocol: Protocol::Grpc, ..SECURE };
 const GRPC: Load = Load { name: "grpc", label: "gRPC", rate: 500, protocol: Protocol::Grpc, ..DEFAULTS };
 
-pub(super) const LOADS: [Load; 10] = [
+pub(super) const LOADS: [Load; 11] = [
     DEFAULTS,
     Load { name: "groups", label: "ten consumer groups", rate: 500, groups: 10, ..DEFAULTS },
     Load { name: "sync", label: "`SYNC_FLUSH`", rate: 1000, durability: Durability::SyncFlush, ..DEFAULTS },
     REPLICAS,
     SECURE,
     GRPC,
+    SECURE_GRPC,
     Load { name: "proxy", label: "through `mqproxy`", rate: 500, variant: Variant::Proxy, ..DEFAULTS },
     Load { name: "proxy-grpc", label: "gRPC through `mqproxy`", variant: Variant::Proxy, ..GRPC },
     Load { name: "backlog", label: "beside a cold backlog", variant: Variant::ColdBacklog, ..DEFAULTS },
@@ -41,11 +45,18 @@ pub(super) const LOADS: [Load; 10] = [
 ];
 
 /// The capacity benchmark measures these layouts.
-pub(crate) const LAYOUTS: [Load; 4] = [
+pub(crate) const LAYOUTS: [Load; 6] = [
     Load { name: "single", label: "one broker", ..DEFAULTS },
     REPLICAS,
     SECURE,
-    Load { name: "grpc", label: "three replicas, TLS and ACLs, gRPC", protocol: Protocol::Grpc, ..SECURE },
+    Load { name: "pop", label: "three replicas, TLS and ACLs, pops", consumption: Consumption::Pop, ..SECURE },
+    Load {
+        name: "shared",
+        label: "three replicas, TLS and ACLs, shared queues",
+        consumption: Consumption::SharedQueues,
+        ..SECURE
+    },
+    Load { name: "grpc", ..SECURE_GRPC },
 ];
 
 #[derive(Clone, Copy)]
@@ -56,6 +67,7 @@ pub(crate) struct Load {
     pub(super) rate: u32,
     groups: usize,
     pub(crate) protocol: Protocol,
+    pub(crate) consumption: Consumption,
     pub(super) durability: Durability,
     pub(crate) variant: Variant,
 }
@@ -64,6 +76,15 @@ pub(crate) struct Load {
 pub(crate) enum Protocol {
     Remoting,
     Grpc,
+}
+
+/// Says how the consumers get their messages.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Consumption {
+    /// Remoting clients pull ordinary queues, and gRPC clients receive.
+    Default,
+    Pop,
+    SharedQueues,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -145,9 +166,9 @@ impl Contender {
         let is_plain = load.protocol == Protocol::Remoting && load.variant == Variant::Plain;
         match self {
             Self::Baseline | Self::FerroMq => true,
-            Self::Java => load.variant != Variant::Maintenance,
+            Self::Java => load.variant != Variant::Maintenance && load.consumption != Consumption::SharedQueues,
             Self::Kafka | Self::KafkaFsync => is_plain && load.durability == Durability::ThreeReplicas,
-            Self::Floor => is_plain,
+            Self::Floor => is_plain || (load.name, load.variant) == (GRPC.name, Variant::TlsAndAcls),
         }
     }
 }

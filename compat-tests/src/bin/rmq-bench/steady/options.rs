@@ -12,8 +12,8 @@ use super::loads::{Contender, LOADS, Load, Variant};
 
 #[derive(StructOpt)]
 pub(crate) struct Options {
-    /// Loads, separated by commas: defaults, groups, sync, replicas, secure, grpc, proxy, proxy-grpc, backlog,
-    /// maintenance [default: all]
+    /// Loads, separated by commas: defaults, groups, sync, replicas, secure, grpc, secure-grpc, proxy, proxy-grpc,
+    /// backlog, maintenance [default: all]
     #[structopt(long, use_delimiter = true, parse(try_from_str = parse_load))]
     loads: Vec<Load>,
     #[structopt(flatten)]

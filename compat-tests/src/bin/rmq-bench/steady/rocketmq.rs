@@ -11,8 +11,8 @@ use serde_json::json;
 use test_cluster::{Builder, CLUSTER_NAME, Cluster, Program, Server, requests};
 
 use super::loads::{
-    APPLICATION_USER, BACKLOG_TOPIC, BODY_BYTES, Contender, Durability, Load, Protocol, QUEUES_PER_TOPIC, TOPIC,
-    Variant,
+    APPLICATION_USER, BACKLOG_TOPIC, BODY_BYTES, Consumption, Contender, Durability, Load, Protocol, QUEUES_PER_TOPIC,
+    TOPIC, Variant,
 };
 use super::options::ServerOptions;
 use super::{Error, maintenance};
@@ -148,6 +148,9 @@ async fn create_metadata(cluster: &Cluster, load: &Load) {
         master.ok(requests::create_group(&group, "")).await;
         for queue in 0..QUEUES_PER_TOPIC as i32 {
             master.ok(requests::commit_offset(&group, TOPIC, queue, 0)).await;
+        }
+        if load.consumption == Consumption::SharedQueues {
+            master.ok(requests::create_group(&group, r#","attributes":{"+consume.mode":"SHARED"}"#)).await;
         }
     }
     if load.variant == Variant::TlsAndAcls {

@@ -3,6 +3,7 @@
 //! The master is its own name server, and serves the unmodified remoting client. It has no index, no consume queues, no
 //! consumer offsets and no recovery.
 
+mod grpc;
 mod log;
 mod master;
 
@@ -16,7 +17,7 @@ use structopt::StructOpt;
 
 use self::log::RingLog;
 use super::Error;
-use super::loads::Durability;
+use super::loads::{Durability, Load, Protocol};
 
 const READY_LINE: &str = "the floor is listening";
 
@@ -35,10 +36,16 @@ pub(crate) struct Options {
     /// The port of a replica that each response waits for
     #[structopt(long)]
     replicate_to: Vec<u16>,
+    /// Serve gRPC clients with TLS, from memory
+    #[structopt(long)]
+    grpc: bool,
 }
 
 /// Serves until the process is killed.
 pub(crate) fn run(options: &Options) -> Result<(), Error> {
+    if options.grpc {
+        return grpc::serve(options.port);
+    }
     let log = RingLog::create(options)?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, options.port))?;
     println!("{READY_LINE}");
@@ -51,14 +58,17 @@ pub(crate) struct FloorNode {
 }
 
 impl FloorNode {
-    /// Starts a node in each directory. The first is the master.
-    pub(super) fn start_group(durability: Durability, homes: &[PathBuf]) -> Result<Vec<FloorNode>, Error> {
+    /// Starts a node in each directory. The first is the master. The floor for gRPC has only that node.
+    pub(super) fn start_group(load: &Load, homes: &[PathBuf]) -> Result<Vec<FloorNode>, Error> {
+        let is_grpc = load.protocol == Protocol::Grpc;
+        let homes = if is_grpc { &homes[..1] } else { homes };
         let mut nodes: Vec<FloorNode> = Vec::new();
         for (number, home) in homes.iter().enumerate().rev() {
             let port = ports::broker_port();
             let mut command = Command::new(std::env::current_exe()?);
             command.args(["floor", &port.to_string()]).arg(home.join("ring"));
-            command.args((durability != Durability::AsyncFlush).then_some("--sync"));
+            command.args((load.durability != Durability::AsyncFlush).then_some("--sync"));
+            command.args(is_grpc.then_some("--grpc"));
             match number {
                 0 => command.args(nodes.iter().map(|node| format!("--replicate-to={}", node.address.port()))),
                 _ => command.arg("--replica"),
