@@ -312,8 +312,9 @@ impl<'a> Case<'a> {
             self.finding(Cause::StuckQueue, Severity::Warning, summary)
                 .evidence(stuck.iter().map(line))
                 .advice(
-                    "A listener hangs in one of them, while other members and threads continue. Look at the member's stack, and fix or restart it. Its messages return \
-                     when it stops, or after the group's consumeTimeoutMinute.",
+                    "A listener hangs or is slow in one of them, while other members and threads continue. Look at the \
+                     member's stack, and fix or restart it. Its messages return when it stops, or after the group's \
+                     consumeTimeoutMinute.",
                 )
                 .commands([self.command("consumerStatus").flag("-s")]),
         )

@@ -226,7 +226,7 @@ fn checkpoint_key(topic: &str, group: &str, broker: &str, numbers: [i64; 3]) -> 
     key(&[Text(topic), Text(group), Text(broker), queue_id, start, pop_time])
 }
 
-/// Joins the parts with `@`. It is several times as fast as `format!`, and each record needs two keys.
+/// Joins the parts with `@`. It avoids the cost of `format!`, because each record needs two keys.
 fn key(parts: &[KeyPart<'_>]) -> String {
     let length = |part: &KeyPart<'_>| if let Text(text) = part { text.len() } else { USUAL_NUMBER_LENGTH };
     let mut key = String::with_capacity(parts.iter().map(length).sum::<usize>() + parts.len());

@@ -274,6 +274,16 @@ async fn a_consumer_needs_only_its_usual_permissions() {
     assert_eq!(a.pull(FIRST).await, bodies(0..4));
     a.caches.clear();
     assert_eq!(consume_until(&mut a, &[FIRST, RETRIES], &bodies(0..4)).await, bodies(0..4));
+
+    // The member also gets what another one has held when the group is deleted, and so stops sharing.
+    a.commit(FIRST).await.unwrap();
+    send(&master, 4..6).await;
+    let mut b = Member::join("b", master.as_user("app", "secret")).await;
+    assert_eq!(b.pull(FIRST).await, bodies(4..6));
+    master.ok(set(requests::delete_group(GROUP), "cleanOffset", true)).await;
+    b.unregister().await;
+    a.heartbeat().await.unwrap();
+    assert_eq!(consume_until(&mut a, &[FIRST, RETRIES], &bodies(4..6)).await, bodies(4..6));
 }
 
 #[tokio::test(flavor = "multi_thread")]

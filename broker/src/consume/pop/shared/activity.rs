@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use super::returned::{DeliveryHistory, MIN_ISOLATION_TIME};
+
 /// A client may handle responses in another order if they are closer together than this.
 const REORDERING_MARGIN: Duration = Duration::from_secs(1);
 /// A new member gets its first suspect after a random share of this time. Otherwise the suspects of two brokers would always
@@ -66,11 +68,20 @@ impl ActivityCell {
         self.activity.lock()
     }
 
-    /// Keeps other messages from the member while it holds its present suspect, but at most for `time`. One of them might kill
-    /// the member, and that crash would count against the suspect.
-    pub(super) fn isolate(&self, time: Duration) {
-        self.lock().isolated_until = Some(Instant::now() + time);
-        self.was_isolated.store(true, Ordering::Relaxed);
+    /// Returns a slot if the member may get a suspect. It holds one at a time, so that a crash points to one message. The slot
+    /// expires, because the listener may hang.
+    ///
+    /// If the next crash counts against the suspect, the member gets no other message for a while. That one might kill it.
+    pub(super) fn admit_suspect(&self, history: DeliveryHistory, holds_messages: bool) -> Option<SuspectSlot> {
+        let (mut activity, now) = (self.lock(), Instant::now());
+        if now < activity.suspects_from || activity.holds_suspect() {
+            return None;
+        }
+        let expires_at = Arc::new(now + history.isolation_time(holds_messages));
+        activity.suspect = Arc::downgrade(&expires_at);
+        activity.isolated_until = history.is_next_crash_a_failure().then(|| now + MIN_ISOLATION_TIME);
+        self.was_isolated.fetch_or(activity.isolated_until.is_some(), Ordering::Relaxed);
+        Some(SuspectSlot { _expires_at: expires_at })
     }
 
     pub(super) fn is_isolated(&self) -> bool {
@@ -95,17 +106,5 @@ impl MemberActivity {
 
     pub(super) fn holds_suspect(&self) -> bool {
         self.suspect.upgrade().is_some_and(|expires_at| Instant::now() < *expires_at)
-    }
-
-    /// Returns a slot if the member may get a suspect. It holds one at a time, so that a crash points to one message.
-    /// The slot expires after `time`, because the listener may hang.
-    pub(super) fn admit_suspect(&mut self, time: Duration) -> Option<SuspectSlot> {
-        let now = Instant::now();
-        if now < self.suspects_from || self.holds_suspect() {
-            return None;
-        }
-        let expires_at = Arc::new(now + time);
-        (self.suspect, self.isolated_until) = (Arc::downgrade(&expires_at), None);
-        Some(SuspectSlot { _expires_at: expires_at })
     }
 }

@@ -13,7 +13,7 @@ use super::Claim;
 use super::activity::SuspectSlot;
 use super::audience::MessageDemand;
 use super::member_queue::{HeldMessage, Locked, ReturnCause, Status};
-use super::returned::{DeliveryHistory, MIN_ISOLATION_TIME, MessageRef, ReturnedMessages};
+use super::returned::{DeliveryHistory, MessageRef, ReturnedMessages};
 use crate::base::message::refusal::Refusal;
 use crate::consume::pop::clock::{CheckpointId, Timestamp};
 use crate::consume::pop::fetch::{Scan, Source};
@@ -286,13 +286,9 @@ impl Scan<'_> {
                         break;
                     }
                     if history.is_suspect() {
-                        suspect_slot =
-                            claim.member.activity.lock().admit_suspect(history.isolation_time(holds_messages));
+                        suspect_slot = claim.member.activity.admit_suspect(*history, holds_messages);
                         if suspect_slot.is_none() {
                             return Choice { must_wait: true, ..choice };
-                        }
-                        if history.is_next_crash_a_failure() {
-                            claim.member.activity.isolate(MIN_ISOLATION_TIME);
                         }
                     }
                     choice.chosen.push(Chosen { message, history: *history, record, suspect_slot });
