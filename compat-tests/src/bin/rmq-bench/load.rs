@@ -270,9 +270,10 @@ async fn one(options: &Options) -> std::io::Result<Map<String, Value>> {
             all((0..options.queues).map(consume).collect()).await?;
         }
         Kind::Backlog { group, shared } => {
-            let end = started + Duration::from_secs_f64(options.secs);
             let mode = if *shared { QueueMode::Shared } else { QueueMode::Ordinary };
             let queues = Backlog::prepare(options, group, mode).await?;
+            // The broker syncs its table of groups first, which can take longer than a short load.
+            let end = Instant::now() + Duration::from_secs_f64(options.secs);
             let consume = |queue: Backlog| tokio::task::spawn_local(queue.consume(end, counters.clone()));
             all(queues.into_iter().map(consume).collect()).await?;
         }
