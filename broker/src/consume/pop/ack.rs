@@ -93,7 +93,8 @@ impl Popper {
 
     /// Waits until an acknowledgement is flushed and replicated as configured.
     pub(crate) async fn confirm_ack(durable: Option<Durable>) -> Result<(), Refusal> {
-        if durable.is_none() { Ok(()) } else { Box::pin(Self::confirm_ack_since(durable, Instant::now())).await }
+        // The clock is read only if there is something to wait for.
+        if durable.is_none() { Ok(()) } else { Self::confirm_ack_since(durable, Instant::now()).await }
     }
 
     /// As [`Popper::confirm_ack`], with timeouts that count from `start`.

@@ -10,7 +10,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use smallvec::SmallVec;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
@@ -31,8 +31,9 @@ type WrittenAcks = (CheckpointAcks, Result<Option<Durable>, AckError>);
 
 /// See the module documentation.
 pub(super) struct AckBatches {
-    /// This lock is held while the batch is being written.
     open: Mutex<OpenBatch>,
+    /// The tasks share this lock while they write their batches, so that a handover can wait for those records.
+    writing: RwLock<()>,
     /// A batch has the only permit until it is durable.
     turn: Semaphore,
 }
@@ -60,7 +61,7 @@ struct CheckpointAcks {
 
 impl Default for AckBatches {
     fn default() -> AckBatches {
-        AckBatches { open: Mutex::default(), turn: Semaphore::new(1) }
+        AckBatches { open: Mutex::default(), writing: RwLock::default(), turn: Semaphore::new(1) }
     }
 }
 
@@ -103,13 +104,14 @@ impl OpenBatch {
 impl AckBatches {
     /// Writes the open batch ahead of its task. The caller dispatches afterwards.
     pub(super) fn write(&self) {
+        let _writing = self.writing.write();
         self.open.lock().write();
     }
 
     /// Writes the open batch, and lets the next acknowledgement open another one.
     fn close(&self) -> Vec<WrittenAcks> {
-        let mut open = self.open.lock();
-        let mut batch = std::mem::take(&mut *open);
+        let _writing = self.writing.read();
+        let mut batch = std::mem::take(&mut *self.open.lock());
         batch.write();
         batch.written
     }
