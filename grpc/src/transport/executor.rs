@@ -1,4 +1,4 @@
-//! Runs the calls of a connection on that connection's task, in the order of their arrival.
+//! Runs the calls of a connection on that connection's task.
 //!
 //! So the responses that one read or one fsync completes leave in one write, and no call needs a task of its own.
 

@@ -22,7 +22,7 @@ pub(crate) struct SendTurns {
     taken: AtomicUsize,
 }
 
-/// Makes the sends of one connection begin in the order of their arrival.
+/// Makes the sends of one connection begin in the order in which their requests were read.
 #[derive(Default)]
 pub(super) struct SendOrder(Mutex<()>);
 

@@ -95,9 +95,10 @@ impl Member {
         self.is_main() && self.conn.is_open() && !self.has_left()
     }
 
-    /// Whether the main connection has closed although the member has not unregistered.
-    pub(super) fn is_disconnected(&self) -> bool {
-        self.is_main() && !self.conn.is_open() && self.departure.get().is_none_or(|it| it.1 == ReturnCause::Crash)
+    /// Returns when the main connection was found closed, unless it is open or the member has unregistered.
+    pub(super) fn disconnected_at(&self, now: Instant) -> Option<Instant> {
+        let (time, cause) = self.departure.get().copied().unwrap_or((now, ReturnCause::Crash));
+        (self.is_main() && !self.conn.is_open() && cause == ReturnCause::Crash).then_some(time)
     }
 
     pub(super) fn note_unregistered(&self) {

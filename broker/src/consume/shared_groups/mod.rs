@@ -329,8 +329,9 @@ impl SharedGroups {
     }
 
     fn remove(&self, group: &str, member: &Arc<Member>, cause: ReturnCause) {
-        if member.is_disconnected() {
-            self.recent_members.add(group, [member], Instant::now());
+        let now = Instant::now();
+        if member.disconnected_at(now).is_some() {
+            self.recent_members.add(group, [member], now);
         }
         let mut groups = self.table.write();
         if let Some(GroupTable { members, .. }) = groups.get_mut(group) {

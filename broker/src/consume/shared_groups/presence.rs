@@ -44,9 +44,7 @@ struct RecentGroup {
 impl RecentGroup {
     fn remove_departed(&mut self, now: Instant) {
         for (_, (member, _)) in self.former.extract_if(|_, (member, _)| !member.is_running()) {
-            if member.is_disconnected() {
-                self.disconnected_at = Some(now);
-            }
+            self.disconnected_at = self.disconnected_at.max(member.disconnected_at(now));
         }
     }
 
@@ -101,13 +99,14 @@ impl SharedGroups {
             return MemberPresence::Stopped;
         }
         let members = Vec::from_iter(self.table.read().get(group).iter().flat_map(|it| it.members.values().cloned()));
-        let recent = self.recent_members.presence(group, Instant::now());
+        let now = Instant::now();
+        let recent = self.recent_members.presence(group, now);
         if recent == MemberPresence::Connected || members.iter().any(|member| member.is_running()) {
             MemberPresence::Connected
         } else if self.is_shared(group) && self.has_earlier_members(group) {
             MemberPresence::Unknown(RECONNECT_TIME.saturating_sub(self.popper.serving_time()))
-        } else if members.iter().any(|member| member.is_disconnected()) {
-            MemberPresence::Disconnected(RECONNECT_TIME)
+        } else if let Some(time) = members.iter().filter_map(|member| member.disconnected_at(now)).max() {
+            MemberPresence::Disconnected(RECONNECT_TIME.saturating_sub(now - time))
         } else {
             recent
         }
