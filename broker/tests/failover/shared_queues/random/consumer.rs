@@ -121,7 +121,8 @@ struct Cache {
 
 struct Received {
     record: Stored,
-    pulled_at: Instant,
+    /// It is `None` for a pull from a slave.
+    pulled_at: Option<Instant>,
     listener_started_at: Cell<Option<Instant>>,
 }
 
@@ -340,7 +341,7 @@ impl Consumer {
                 self.wait(DELAY_WHILE_PAUSED).await;
                 continue;
             }
-            let pulled_at = Instant::now();
+            let pulled_at = (self.broker_for(queue) == 0).then(Instant::now);
             let response = self.pull(queue, offset).await;
             has_lost_response = response.is_none();
             let Some(response) = response.filter(is_pull_result) else {
@@ -359,11 +360,16 @@ impl Consumer {
         }
     }
 
+    /// Returns the id of the broker that gets the next pull of a queue.
+    fn broker_for(&self, queue: Queue) -> usize {
+        let state = self.state.borrow();
+        state.suggested_brokers.get(&queue).copied().filter(|it| *it < state.route.len()).unwrap_or(0)
+    }
+
     /// Returns `None` if no response arrives.
     async fn pull(self: &Rc<Self>, queue @ (topic, id): Queue, offset: i64) -> Option<Command> {
         let (addr, broker, commit, version) = {
-            let state = self.state.borrow();
-            let broker = state.suggested_brokers.get(&queue).copied().filter(|it| *it < state.route.len()).unwrap_or(0);
+            let (state, broker) = (self.state.borrow(), self.broker_for(queue));
             let commit = state.offsets.get(&queue).copied().unwrap_or(-1);
             (state.route[broker], broker, commit, state.subscription_versions[topic])
         };
@@ -399,7 +405,13 @@ impl Consumer {
         Some(response).filter(|_| !is_lost)
     }
 
-    fn receive(self: &Rc<Self>, queue: Queue, cache: &Rc<RefCell<Cache>>, records: Vec<Stored>, pulled_at: Instant) {
+    fn receive(
+        self: &Rc<Self>,
+        queue: Queue,
+        cache: &Rc<RefCell<Cache>>,
+        records: Vec<Stored>,
+        pulled_at: Option<Instant>,
+    ) {
         let filter = self.filter(queue.0).expect("a subscribed topic");
         for record in records.into_iter().filter(|record| filter.accepts(record.property("TAGS").unwrap_or_default())) {
             let offset = record.queue_offset;

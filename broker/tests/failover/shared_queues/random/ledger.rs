@@ -383,7 +383,13 @@ impl Ledger {
     }
 
     /// Judges the call of a listener, which sees this topic in the message, and returns what the listener does.
-    pub fn deliver(&mut self, member: MemberId, body: &str, topic: Option<usize>, pulled_at: Instant) -> Outcome {
+    pub fn deliver(
+        &mut self,
+        member: MemberId,
+        body: &str,
+        topic: Option<usize>,
+        pulled_at: Option<Instant>,
+    ) -> Outcome {
         let Member { side, ref name, subscription, is_hanging, joined_at, .. } = self.members[member.0];
         let has_timeouts = self.started_at.elapsed() >= MIN_CONSUME_TIMEOUT;
         let message = &mut self.messages[index_of(body)];
@@ -397,7 +403,8 @@ impl Ledger {
             self.violation.get_or_insert(Violation::NotSubscribed(text));
         }
         let may_survive_skip = is_retry || message.removed_at.is_some();
-        if side == Side::Shared && !may_survive_skip && message.skipped_at.is_some_and(|time| time < pulled_at) {
+        // A slave that has not copied the attribute serves ordinary queues, and knows no skip for those either.
+        if side == Side::Shared && !may_survive_skip && message.skipped_at.is_some_and(|time| Some(time) < pulled_at) {
             self.violation.get_or_insert(Violation::SkippedMessageReturned(format!("{name} has got {body}")));
         }
         if message.is_history && progress.is_complete {
