@@ -339,9 +339,12 @@ mod armed {
         if matches!(event, Event::Syncing(..) | Event::SyncingAll(_) | Event::SyncedDir(_)) {
             workers::delay::disk_sync();
         }
-        if OBSERVED.load(Ordering::Relaxed)
-            && let Some(observer) = OBSERVER.read().clone()
-        {
+        if !OBSERVED.load(Ordering::Relaxed) {
+            return;
+        }
+        // The lock is released before the call, because an observer may wait for a thread that replaces it.
+        let observer = OBSERVER.read().clone();
+        if let Some(observer) = observer {
             observer(&event);
         }
     }
