@@ -52,11 +52,10 @@ fn config_file(setup: &BrokerSetup) -> io::Result<&Path> {
     setup.file.as_deref().ok_or_else(|| io::Error::other("it has no configuration file"))
 }
 
-/// A replacement needs the directory too, so this check replaces the file by a copy.
+/// Replaces the file by a copy, as [`save_promotion`] will replace it. That needs no write permission on the file itself.
 fn check_writable(setup: &BrokerSetup) -> io::Result<()> {
     let path = config_file(setup)?;
-    let opened = std::fs::File::options().append(true).open(path);
-    let replaced = opened.and_then(|_| replace(path, &std::fs::read(path)?));
+    let replaced = std::fs::read(path).and_then(|content| replace(path, &content));
     replaced.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))
 }
 
