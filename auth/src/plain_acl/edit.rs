@@ -181,8 +181,11 @@ fn updated(old: PlainAccount, update: PlainAccount) -> Result<PlainAccount, Stri
     })
 }
 
-/// A new file gets passwords, so only its owner may read it. A read-only file stays as it is.
+/// A new file gets passwords, so only its owner may read it. A read-only file stays as it is. Any other file is
+/// replaced, for which the write permission on its directory is enough.
 fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    OpenOptions::new().append(true).create(true).mode(OWNER_ONLY).open(path)?;
+    if path.metadata().map_or(true, |file| file.permissions().readonly()) {
+        OpenOptions::new().append(true).create(true).mode(OWNER_ONLY).open(path)?;
+    }
     config::replace::replace(path, bytes)
 }
