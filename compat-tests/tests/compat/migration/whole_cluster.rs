@@ -22,7 +22,7 @@ fn guide_commands() -> [String; 5] {
     let blocks = GUIDE.split("```sh").skip(1).filter_map(|rest| rest.split("```").next());
     let lines =
         blocks.flat_map(|block| Vec::from_iter(block.replace("\\\n", "").lines().map(|it| it.trim().to_owned())));
-    let lines = lines.map(|line| line.replace("runuser -u ferromq -- ", ""));
+    let lines = lines.map(|line| line.replace("runuser -u ferromq -- ", "").replace(" &&", ""));
     Vec::from_iter(lines.filter(|line| line.starts_with("ferromq ") || line.starts_with("mqadmin ")))
         .try_into()
         .unwrap()
