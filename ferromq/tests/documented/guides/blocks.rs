@@ -23,8 +23,8 @@ pub(super) struct Block {
 pub(super) enum Place {
     /// On one after the other.
     Machines(RangeInclusive<usize>),
-    /// On the first machine, until the test ends.
-    Terminal,
+    /// On this machine, until the test ends.
+    Terminal(usize),
 }
 
 impl Place {
@@ -33,7 +33,8 @@ impl Place {
         let words: Vec<_> = comment.split([' ', ',']).collect();
         let number = |word: &str| word.parse().unwrap_or_else(|_| panic!("no machine in: {comment}"));
         match words[..] {
-            ["In", "a", "terminal", ..] => Place::Terminal,
+            ["In", "a", "terminal", .., "machine", only] => Place::Terminal(number(only)),
+            ["In", "a", "terminal", ..] => Place::Terminal(1),
             ["On", "each", "machine", ..] => Place::Machines(1..=3),
             ["On", "machines", first, "to", last, ..] => Place::Machines(number(first)..=number(last)),
             ["On", "machine", only, ..] => Place::Machines(number(only)..=number(only)),

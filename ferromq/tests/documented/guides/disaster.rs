@@ -1,7 +1,7 @@
 //! The whole cycle of a disaster, with the old servers started in every order.
 
 use super::machine::Network;
-use super::{STANDBY_GUIDE, follow, follow_text, section};
+use super::{STANDBY_GUIDE, blocks, follow, follow_block, follow_text, section};
 use crate::page;
 
 const STANDBY_MACHINE: usize = 4;
@@ -27,10 +27,7 @@ fn run_cycle(order: [usize; 3], variant: Variant) {
     follow(&mut network, "deploy-cluster.md");
     if variant == Variant::Secured {
         follow(&mut network, "secure-cluster.md");
-        let variables = network.run_ok(1, "export -p | grep 'ROCKETMQ_\\|JAVA_OPT_EXT'");
-        network.run_ok(STANDBY_MACHINE, &format!("scp -r 10.0.0.1:/etc/ferromq/tls /etc/ferromq/\n{variables}"));
     }
-    network.run_ok(STANDBY_MACHINE, "export NAMESRV_ADDR=10.0.0.4:9876");
     follow_section(&mut network, "Start the standby");
     follow_section(&mut network, "Monitor");
     network.run_ok(STANDBY_MACHINE, "systemctl stop ferromq-broker");
@@ -62,6 +59,8 @@ fn run_cycle(order: [usize; 3], variant: Variant) {
     } else {
         follow_text(&mut network, STANDBY_GUIDE, &truncation);
     }
+    // A repetition of the first block must keep the copy of the replica's file.
+    follow_block(&mut network, STANDBY_GUIDE, &blocks::read(&section(&text, "Switch back"))[0]);
     follow_section(&mut network, "Switch back");
     send(&mut network, 1, "orders", "after-the-switch");
     if variant == Variant::Careless {
@@ -81,9 +80,7 @@ fn run_cycle(order: [usize; 3], variant: Variant) {
     send(&mut network, 1, "orders", "at-the-end");
     let bodies = network.run_ok(1, "mqadmin tail -t orders --raw; mqadmin tail -t late --raw").replace("third\n", "");
     assert_eq!(bodies, "first\nsecond\nin-the-disaster\nafter-the-switch\nat-the-end\nnew-topic\n");
-    assert!(
-        network.run_ok(1, "cat ~/diverged.txt 10.0.0.2:/var/lib/ferromq/../../../diverged.txt").contains("diverged")
-    );
+    assert!(network.run_ok(1, "cat ~/diverged.txt 10.0.0.2:diverged.txt").contains("diverged"));
 }
 
 #[test]

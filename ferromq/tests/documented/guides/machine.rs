@@ -1,18 +1,21 @@
 //! The machines of the guides, 10.0.0.1 to 10.0.0.6: each is a directory and a set of free ports on loopback.
 //!
 //! A script gets their addresses and paths in place of the page's. A line that begins with `systemctl` starts or stops
-//! a process of the test; `cargo xtask packages` tests the real units.
+//! a process of the test; `cargo xtask packages` tests the real units. With root, the servers and `runuser` have an
+//! unprivileged account.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::ops::RangeInclusive;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
 use test_support::{FreePort, Process, free_broker_port, wait_for};
+
+use super::package::{ServerAccount, unit_setting};
 
 const MACHINE_COUNT: usize = 6;
 const PORTS: [u16; 6] = [9876, 9878, 10911, 10912, 5557, 5558];
@@ -39,16 +42,18 @@ const BROKER_KEYS: [&str; 11] = [
     "metricsPromExporterHost=127.0.0.1",
 ];
 
-/// Keeps exported variables between scripts. There is one user, and the host's disk and limits must not matter.
-/// Scripts start in the directory `PROJECT`, if that is set.
+/// Keeps exported variables between scripts. The host's disk and limits must not matter. `scp` changes the paths in a
+/// copied file to those of its new machine. Scripts start in the directory `PROJECT`, if that is set.
 const PRELUDE: &str = r#"set -e -o pipefail
 exec 2>&1
+umask 022
 source ~/variables
 trap 'export -p > ~/variables' EXIT
 cd "${PROJECT:-.}"
-chown() { :; }
-runuser() { shift 3; "$@"; }
-scp() { cp "$@"; }
+scp() {
+  cp "$@"
+  sed -i "s|${HOME%-*}-[0-9]|$HOME|g" ~/etc/ferromq/*.conf $(compgen -G ~/'*.env')
+}
 mqadmin() {
   [ "$1" != doctor ] || set -- "$@" --max-disk 100 --min-open-files 256
   [ "$1" != drain ] || set -- "$@" --grace 1s
@@ -62,6 +67,7 @@ pub(super) struct Network {
     /// By machine and the port on the page.
     ports: BTreeMap<(usize, u16), FreePort>,
     directory: TempDir,
+    account: ServerAccount,
     /// The order in which a block for several machines runs on the first three.
     pub(super) order: [usize; 3],
 }
@@ -70,18 +76,41 @@ impl Network {
     pub(super) fn new() -> Network {
         let ports = (1..=MACHINE_COUNT).flat_map(|machine| PORTS.map(|port| ((machine, port), free_broker_port())));
         let directory = TempDir::new().unwrap();
-        let network = Network { processes: BTreeMap::new(), ports: ports.collect(), directory, order: [1, 2, 3] };
-        fs::create_dir(network.bin()).unwrap();
+        fs::set_permissions(&directory, Permissions::from_mode(0o755)).unwrap();
+        let (ports, account) = (ports.collect(), ServerAccount::for_directory(directory.path()));
+        let mut network = Network { processes: BTreeMap::new(), ports, directory, account, order: [1, 2, 3] };
+        let bin = network.bin();
+        fs::create_dir(&bin).unwrap();
+        fs::set_permissions(&bin, Permissions::from_mode(0o755)).unwrap();
         for program in PROGRAMS {
-            symlink(env!("CARGO_BIN_EXE_ferromq"), network.bin().join(program)).unwrap();
+            let target = if program == "ferromq" { env!("CARGO_BIN_EXE_ferromq") } else { "ferromq" };
+            symlink(target, bin.join(program)).unwrap();
         }
         for machine in 1..=MACHINE_COUNT {
-            for directory in DIRECTORIES {
-                fs::create_dir_all(network.path(machine, directory)).unwrap();
-            }
-            fs::write(network.path(machine, "/variables"), format!("export N={machine} IP=127.0.0.1\n")).unwrap();
+            network.reinstall(machine);
         }
+        // The servers' account cannot reach a build in root's home directory.
+        let copy = "program=$(command -v ferromq)
+runuser -u ferromq -- test -x \"$program\" || install -m 755 \"$(readlink \"$program\")\" \"$program\"";
+        network.run_ok(1, copy);
         network
+    }
+
+    /// Gives a machine without running servers an empty disk, and installs the package.
+    pub(super) fn reinstall(&mut self, machine: usize) {
+        let home = self.path(machine, "");
+        if home.exists() {
+            fs::remove_dir_all(&home).unwrap();
+        }
+        fs::create_dir(&home).unwrap();
+        fs::set_permissions(&home, Permissions::from_mode(0o755)).unwrap();
+        fs::write(home.join("variables"), format!("export N={machine} IP=127.0.0.1\n")).unwrap();
+        self.run_ok(machine, &self.account.installation());
+    }
+
+    /// Forgets the variables of a machine's shell, except for those that the guides have saved in a file.
+    pub(super) fn open_new_shell(&self, machine: usize) {
+        fs::write(self.path(machine, "/variables"), "source ~/ferromq.env\n").unwrap();
     }
 
     /// Returns the exit code of a script, and its output with the addresses and paths of the page.
@@ -93,7 +122,8 @@ impl Network {
                 self.systemctl(machine, part[0]);
                 continue;
             }
-            let output = self.shell(&SCRIPT_SHELL, machine, &part.join("\n")).output().unwrap();
+            // A failure ends the script, so a `&&` before `systemctl` has its effect.
+            let output = self.shell(&SCRIPT_SHELL, machine, part.join("\n").trim_end_matches("&&")).output().unwrap();
             printed += &self.as_on_page(machine, &String::from_utf8_lossy(&output.stdout));
             if !output.status.success() {
                 return (output.status.code(), printed);
@@ -150,7 +180,7 @@ impl Network {
     }
 
     /// Starts the command in the last line of a script. Waits until `ferromq` or a Spring application is ready.
-    pub(super) fn start_in_terminal(&mut self, script: &str) {
+    pub(super) fn start_in_terminal(&mut self, machine: usize, script: &str) {
         let mut command = format!("exec {}", script.lines().last().unwrap());
         let is_server = command.starts_with("exec ferromq");
         if is_server {
@@ -158,7 +188,7 @@ impl Network {
             // Shadows run beside the servers of the first machine, and choose their own ports.
             let [namesrv, broker, replication] = match command.starts_with("exec ferromq shadow") {
                 true => [port(2, 9876), 0, 0],
-                false => [9876, 10911, 10912].map(|on_page| port(1, on_page)),
+                false => [9876, 10911, 10912].map(|on_page| port(machine, on_page)),
             };
             if !command.contains(" --bind 127.0.0.1") {
                 command += " --bind 127.0.0.1";
@@ -167,9 +197,9 @@ impl Network {
             write!(command, " --set haListenPort={replication} --set {}", BROKER_KEYS.join(" --set ")).unwrap();
         }
         let name = format!("terminal-{}", self.processes.len());
-        self.spawn(1, &name, &command);
-        wait_for("the banner", || !is_server || self.log(1, &name).contains("Ctrl-C"));
-        wait_for("Spring's startup", || !command.contains(" -jar ") || self.log(1, &name).contains(": Started "));
+        self.spawn(machine, &name, &command);
+        wait_for("the banner", || !is_server || self.log(machine, &name).contains("Ctrl-C"));
+        wait_for("Spring's startup", || !command.contains(" -jar ") || self.log(machine, &name).contains(": Started "));
     }
 
     /// Ends the commands that run in terminals.
@@ -194,11 +224,14 @@ impl Network {
             if !matches!(action, "stop" | "disable") && !self.processes.contains_key(&key) {
                 self.configure(machine, server);
                 // As the unit does, this uses the package's home directory, and of the shell's variables only a CA.
-                let command = format!("mq{server} -c /etc/ferromq/{server}.conf");
+                let command = format!("{} mq{server} -c /etc/ferromq/{server}.conf", self.account.prefix);
                 let environment = "PATH=\"$PATH\" HOME=\"$HOME\" JAVA_OPT=-Duser.home=/var/lib/ferromq \
                                    FERROMQ_SHARED_TEST_DISK=1 TMPDIR=\"$TMPDIR\" \
                                    ${SSL_CERT_FILE:+SSL_CERT_FILE=$SSL_CERT_FILE}";
-                self.spawn(machine, server, &format!("exec env -i {environment} {command}"));
+                let (umask, old_log) = (unit_setting("UMask"), self.log(machine, server));
+                self.spawn(machine, server, &format!("umask {umask}; exec env -i {environment} {command}"));
+                // The next command may overwrite the file, and with it the ports.
+                wait_for("the server to read its file", || self.log(machine, server).len() > old_log.len());
             }
         }
     }
@@ -236,12 +269,13 @@ impl Network {
         let path = format!("{}:{}", self.bin().display(), std::env::var("PATH").unwrap());
         bash.env_clear().env("PATH", path).env("HOME", &home).current_dir(&home).stdin(Stdio::null());
         bash.env("FERROMQ_SHARED_TEST_DISK", "1").env("TMPDIR", std::env::temp_dir());
-        bash.args(&program[1..]).args(["--norc", "-c", &format!("{PRELUDE}{}", self.on_loopback(machine, script))]);
+        let script = format!("{PRELUDE}{}{}", self.account.shell_functions(), self.on_loopback(machine, script));
+        bash.args(&program[1..]).args(["--norc", "-c", &script]);
         bash
     }
 
     fn on_loopback(&self, machine: usize, script: &str) -> String {
-        let mut script = script.replace("10.0.0.0/24", "127.0.0.0/8").replace("IP:10.0.0.", "IP:127.0.0.");
+        let mut script = script.replace("10.0.0.0/24", "127.0.0.0/8").replace("IP:10.0.0.", "IP:192.0.2.");
         for directory in DIRECTORIES {
             // The mark stands for a machine, which an address before it can name.
             script = script.replace(directory, &format!("\0:{directory}"));
@@ -252,6 +286,10 @@ impl Network {
         script = script.replace("\0:", &self.path(machine, "").display().to_string());
         for ((other, port), free) in &self.ports {
             script = script.replace(&format!("10.0.0.{other}:{port}"), &format!("127.0.0.1:{free}"));
+        }
+        for other in 1..=MACHINE_COUNT {
+            // The remaining addresses precede a path below the home directory.
+            script = script.replace(&format!("10.0.0.{other}:"), &self.path(other, "/").display().to_string());
         }
         for port in PORTS {
             script =

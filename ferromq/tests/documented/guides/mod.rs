@@ -7,6 +7,9 @@ mod develop;
 mod disaster;
 mod machine;
 mod output;
+mod owners;
+mod package;
+mod runbooks;
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -39,6 +42,8 @@ const TIER_GUIDE: &str = "tiered-storage.md";
 const SHADOW_GUIDE: &str = "shadow.md";
 /// It begins with the deployed cluster.
 const STANDBY_GUIDE: &str = "disaster-recovery.md";
+/// It begins with the cluster that [`CLUSTER_GUIDES`] leave.
+const RUNBOOKS: &str = "runbooks.md";
 
 const REPEAT_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -47,16 +52,23 @@ fn follow(network: &mut Network, page: &str) {
 }
 
 fn follow_text(network: &mut Network, page: &str, text: &str) {
-    for block in blocks::read(text).iter().filter(|block| block.is_run) {
-        let start = Instant::now();
-        match &block.place {
-            Place::Terminal => network.start_in_terminal(&block.script),
-            Place::Machines(machines) => {
-                network.in_order(machines.clone()).into_iter().for_each(|machine| run(network, machine, page, block));
+    for block in blocks::read(text) {
+        follow_block(network, page, &block);
+    }
+}
+
+fn follow_block(network: &mut Network, page: &str, block: &Block) {
+    let start = Instant::now();
+    match &block.place {
+        _ if !block.is_run => return,
+        Place::Terminal(machine) => network.start_in_terminal(*machine, &block.script),
+        Place::Machines(machines) => {
+            for machine in network.in_order(machines.clone()) {
+                run(network, machine, page, block);
             }
         }
-        println!("{page}:{}: {:.1?}", block.line, start.elapsed());
     }
+    println!("{page}:{}: {:.1?}", block.line, start.elapsed());
 }
 
 fn run(network: &mut Network, machine: usize, page: &str, block: &Block) {
@@ -101,9 +113,18 @@ fn the_guides_lead_to_a_production_cluster() {
     for page in CLUSTER_GUIDES {
         follow(&mut network, page);
         if page == "secure-cluster.md" {
+            assert_secrets_are_created_once(&mut network);
             bug_report::assert_has_no_secret(&mut network);
         }
     }
+    runbooks::follow_all(&mut network, 1);
+}
+
+fn assert_secrets_are_created_once(network: &mut Network) {
+    let print = "cat ~/passwords ~/secrets/ca.key /etc/ferromq/tls/*";
+    let before = network.run_ok(1, print);
+    follow_text(network, "secure-cluster.md", &section(&page::read("secure-cluster.md"), "1. Create"));
+    assert_eq!(network.run_ok(1, print), before);
 }
 
 #[test]
@@ -136,14 +157,15 @@ fn the_guide_to_tiered_storage_works_on_minio() {
         assert!(!block.script.replace(&minio.endpoint(), "").contains("://"), "an endpoint is left: {}", block.script);
     }
     let setup = format!(
-        "export SSL_CERT_FILE='{}' NAMESRV_ADDR=10.0.0.1:9876
+        "cat '{}' > ~/minio.crt; export SSL_CERT_FILE=~/minio.crt NAMESRV_ADDR=10.0.0.1:9876
 printf '%s\\n' brokerName=broker-a brokerIP1=127.0.0.1 namesrvAddr=10.0.0.1:9876 tieredStoreGroupCommitTimeout=100 \
     storePathRootDir=/var/lib/ferromq/store > /etc/ferromq/broker.conf
 systemctl start ferromq-namesrv ferromq-broker
 mqadmin doctor --min-brokers 1 --wait 1m
 mqadmin updateTopic -c DefaultCluster -t Audit
 until mqadmin sendMessage -t Audit -p first; do sleep 0.2; done
-store-ctl backup /var/lib/ferromq/store /var/backups/ferromq/broker-a --conf /etc/ferromq/broker.conf
+mkdir /var/backups/ferromq; chown ferromq /var/backups/ferromq
+runuser -u ferromq -- store-ctl backup /var/lib/ferromq/store /var/backups/ferromq/broker-a --conf /etc/ferromq/broker.conf
 mqadmin sendMessage -t Audit -p second",
         minio.authority().display()
     );
@@ -175,7 +197,7 @@ fn the_guide_to_a_shadow_works() {
     let (mut network, text) = (network_with_a_source(), page::read(SHADOW_GUIDE));
     follow_text(&mut network, SHADOW_GUIDE, &section(&text, "Try").replace("127.0.0.1:29876", "10.0.0.2:9876"));
     network.close_terminals();
-    let keep_copy = "scp -r 10.0.0.1:/var/lib/ferromq/../../../shadows/shadow-broker-a /var/lib/ferromq/store";
+    let keep_copy = "scp -r 10.0.0.1:shadows/shadow-broker-a /var/lib/ferromq/store";
     network.run_ok(2, keep_copy);
     follow_text(&mut network, SHADOW_GUIDE, &section(&text, "Switch a master"));
     assert!(network.run_ok(1, "cat /etc/ferromq/broker.conf").contains("brokerRole=SLAVE"));
@@ -183,13 +205,24 @@ fn the_guide_to_a_shadow_works() {
     network.run_ok(2, "systemctl restart ferromq-broker");
     let read = "until mqadmin sendMessage -t orders -p second; do sleep 0.2; done; mqadmin tail -t orders --raw";
     assert!(network.run_ok(1, read).ends_with("first\nsecond\n"));
+
+    let [demotion, restart] = &blocks::read(&section(&text, "Switch back"))[..] else { panic!("two blocks") };
+    // The page asks without a block that the old master follows the new one, and has its whole log.
+    let wait = "end() { mqadmin brokerStatus -b $1 | grep ^commitLogMaxOffset; }
+until old=$(end 10.0.0.1:10911) && [ \"$old\" = \"$(end 10.0.0.2:10911)\" ]; do sleep 0.2; done";
+    network.run_ok(1, wait);
+    follow_block(&mut network, SHADOW_GUIDE, demotion);
+    network.run_ok(1, wait);
+    follow_block(&mut network, SHADOW_GUIDE, restart);
+    assert!(network.run_ok(1, &read.replace("second", "third")).ends_with("first\nsecond\nthird\n"));
 }
 
 #[test]
 fn every_other_block_says_why_it_is_not_run() {
     let pages = [page::listed_under("Start"), page::listed_under("Guides")].concat();
     let others =
-        [&CLUSTER_GUIDES[..], &SINGLE_SERVER_GUIDES, &[TUTORIAL, TIER_GUIDE, SHADOW_GUIDE, STANDBY_GUIDE]].concat();
+        [&CLUSTER_GUIDES[..], &SINGLE_SERVER_GUIDES, &[TUTORIAL, TIER_GUIDE, SHADOW_GUIDE, STANDBY_GUIDE, RUNBOOKS]]
+            .concat();
     assert!(others.iter().all(|page| pages.iter().any(|listed| listed == page)), "the index has only {pages:?}");
     for page in pages.iter().filter(|page| !others.contains(&page.as_str())) {
         for block in blocks::read(&page::read(page)) {
