@@ -12,7 +12,8 @@ fn a_shadow_is_promoted_if_it_can_replace_its_file() {
     storePathRootDir=/var/lib/ferromq/store > /etc/ferromq/broker.conf
 systemctl start ferromq-broker
 chmod 444 /etc/ferromq/broker.conf
-until {promote} --dry-run | grep 'can be promoted'; do {promote} --dry-run 2>&1 | grep 'its new role' && exit 1; sleep 0.2; done"
+until {promote} --dry-run > ~/plan 2>&1; do grep 'its new role' ~/plan && exit 1; sleep 0.2; done
+grep 'can be promoted' ~/plan"
     );
     network.run_ok(2, &start);
     // Nothing is read-only for a server that runs as root.
