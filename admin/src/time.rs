@@ -3,9 +3,13 @@
 
 use std::time::{Duration, SystemTime};
 
-use chrono::{DateTime, Local, NaiveDateTime, TimeZone};
+use chrono::{DateTime, NaiveDateTime};
+use config::time_zone;
 
 use crate::Error;
+
+/// A time that is less far ahead may come from a clock that differs from this one.
+const CLOCK_TOLERANCE: Duration = Duration::from_mins(5);
 
 /// Returns the current timestamp.
 pub fn now() -> i64 {
@@ -24,7 +28,7 @@ pub fn between(earlier: i64, later: i64) -> Duration {
 
 /// Formats a timestamp with a pattern of [`chrono::format::strftime`]. One beyond the calendar stays a number.
 pub fn format(timestamp: i64, pattern: &str) -> String {
-    match Local.timestamp_millis_opt(timestamp).single() {
+    match time_zone::local_time(timestamp) {
         Some(time) => time.format(pattern).to_string(),
         None => timestamp.to_string(),
     }
@@ -38,6 +42,12 @@ pub fn with_millis(timestamp: i64) -> String {
 /// Formats as `2026-01-31 23:59:58`.
 pub fn with_seconds(timestamp: i64) -> String {
     format(timestamp, "%Y-%m-%d %H:%M:%S")
+}
+
+/// Formats as `2026-01-31 23:59:58 UTC+08:00 (Asia/Shanghai)`.
+#[doc(hidden)]
+pub fn with_zone(timestamp: i64) -> String {
+    format!("{} {}", with_seconds(timestamp), time_zone::describe(timestamp))
 }
 
 /// Formats as `20260131235958123`, like Java's `timeMillisToHumanString`.
@@ -63,6 +73,12 @@ pub fn parse(text: &str) -> Option<i64> {
     if let Ok(time) = DateTime::parse_from_rfc3339(text) {
         return Some(time.timestamp_millis());
     }
+    parse_local(text)
+}
+
+/// Reads those forms of [`parse`] whose meaning depends on the time zone.
+#[doc(hidden)]
+pub fn parse_local(text: &str) -> Option<i64> {
     // The last field of Java's form is a number of milliseconds, not a fraction.
     let (text, extra) = match text.rsplit_once(':').filter(|_| text.contains('#') && text.matches(':').count() == 3) {
         Some((seconds, millis)) => (seconds, millis.parse::<u16>().ok()?),
@@ -71,7 +87,7 @@ pub fn parse(text: &str) -> Option<i64> {
     let text = text.replacen(['#', 'T'], " ", 1).replacen(',', ".", 1);
     let patterns = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
     let local = patterns.iter().find_map(|pattern| NaiveDateTime::parse_from_str(&text, pattern).ok())?;
-    Some(Local.from_local_datetime(&local).latest()?.timestamp_millis() + i64::from(extra))
+    Some(time_zone::timestamp_of(local) + i64::from(extra))
 }
 
 /// Checks that a time is not a typing mistake. Text that is no time passes.
@@ -88,20 +104,21 @@ pub fn check_plausible(text: &str) -> Result<(), Error> {
         Ok(_) if text.len() > 13 && text.bytes().all(|digit| digit == b'9') => Ok(()),
         Ok(timestamp) => Err(Error::InvalidInput(format!(
             "{text} counts as milliseconds, which is {}; write a date as '2026-01-31 23:59'",
-            with_seconds(timestamp)
+            with_zone(timestamp)
         ))),
     }
 }
 
-/// Returns the warning about a plausible time that may still be a mistake: it has no unit, or is in the next two years.
+/// Returns the warning about a plausible time that may still be a mistake: it has no unit, or is in the future.
 #[doc(hidden)]
 pub fn warning(text: &str) -> Option<String> {
     if let Some(seconds) = seconds_ago_without_unit(text) {
         return Some(format!("now-{seconds} has no unit, and counts as now-{seconds}s"));
     }
-    let near_future = Duration::from_hours(25)..Duration::from_hours(2 * 366 * 24);
-    let is_near_future = near_future.contains(&between(now(), parse(text)?));
-    is_near_future.then(|| format!("{text} is in the future, so it stands for the end of the queues"))
+    let timestamp = parse(text)?;
+    let ahead = Some(between(now(), timestamp)).filter(|ahead| *ahead > CLOCK_TOLERANCE).map(format_duration)?;
+    let zone = parse_local(text).map(|_| format!(" in {}", time_zone::describe(timestamp))).unwrap_or_default();
+    Some(format!("{text}{zone} is in the future ({ahead} from now), so it stands for the end of the queues"))
 }
 
 /// Returns the number in a time like `now-90`, which [`parse`] reads as seconds.
@@ -161,9 +178,9 @@ mod tests {
     }
 
     #[test]
-    fn a_future_time_is_plausible_and_gets_a_warning_in_the_next_two_years() {
-        for (days, has_warning) in [(-365, false), (0, false), (2, true), (365, true), (730, true), (3650, false)] {
-            let timestamp = now() + days * 86_400_000;
+    fn a_future_time_is_plausible_and_gets_a_warning_after_a_few_minutes() {
+        for (minutes, has_warning) in [(-500_000, false), (0, false), (4, false), (90, true), (5_000_000, true)] {
+            let timestamp = now() + minutes * 60_000;
             for text in [timestamp.to_string(), as_option(timestamp), with_seconds(timestamp)] {
                 assert!(check_plausible(&text).is_ok(), "{text}");
                 assert_eq!(warning(&text).is_some(), has_warning, "{text}");

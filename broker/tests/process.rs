@@ -106,14 +106,12 @@ fn what_has_no_effect_is_named() {
     let options =
         "-Xmx8g -Drocketmq.namesrv.addr=a:1 -Drocketmq.broker.diskSpaceWarningLevelRatio=0.8 -Drocketmq.zone.mode=z";
     let mut print = Command::new(MQBROKER);
-    print.env("JAVA_OPT", options).env("TZ", "No/Where").env("NAMESRV_ADDR", "b:1");
+    print.env("JAVA_OPT", options).env("NAMESRV_ADDR", "b:1");
     let Output { status, stdout, stderr } = print.args(["-p", "autoCreateTopicEnable=false"]).output().unwrap();
     assert_eq!(status.code(), Some(0));
     assert!(text(&stdout).contains("\nnamesrvAddr=a:1\n"), "{}", text(&stdout));
     let warnings = text(&stderr);
-    for named in
-        ["argument autoCreateTopicEnable=false has no effect", "-Drocketmq.zone.mode has no effect", "TZ=No/Where"]
-    {
+    for named in ["argument autoCreateTopicEnable=false has no effect", "-Drocketmq.zone.mode has no effect"] {
         assert!(warnings.contains(named), "{named} in {warnings}");
     }
     assert!(!warnings.contains("diskSpaceWarningLevelRatio"), "{warnings}");

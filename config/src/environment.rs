@@ -4,7 +4,6 @@ mod home;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::path::Path;
 use std::sync::OnceLock;
 
 use nix::ifaddrs::getifaddrs;
@@ -87,20 +86,9 @@ pub fn ignored_properties() -> Vec<String> {
     java_properties().into_keys().filter(|name| crate::history::is_ignored_property(name)).collect()
 }
 
-/// Where the system keeps the data of time zones.
-const ZONES: [&str; 3] = ["/usr/share/zoneinfo", "/share/zoneinfo", "/etc/zoneinfo"];
-
-/// Returns the time zone in `TZ` if this machine has no data of it. Local times are then in UTC, while a JVM has data
-/// of its own.
+/// Returns the value of `TZ` if it names an unknown time zone, and `-Duser.timezone` does not override it.
 pub fn missing_time_zone() -> Option<String> {
-    variable("TZ").filter(|zone| is_missing(zone, &ZONES))
-}
-
-fn is_missing(zone: &str, directories: &[&str]) -> bool {
-    let name = zone.trim_start_matches(':');
-    // A rule with digits, such as `CST-8`, needs no data.
-    let needs_data = !name.is_empty() && !name.contains(|char: char| char.is_ascii_digit()) && !name.ends_with("UTC");
-    needs_data && !directories.iter().any(|directory| Path::new(directory).join(name).is_file())
+    crate::time_zone::unknown_variable()
 }
 
 fn system_properties(options: &str) -> Vec<(String, String)> {
@@ -202,18 +190,6 @@ mod tests {
         let found = system_properties(options);
         let found: Vec<_> = found.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         assert_eq!(found, [("tls.server.mode", "enforcing"), ("a", "x"), ("b", ""), ("d", ";="), ("e", "")]);
-    }
-
-    #[test]
-    fn a_time_zone_needs_its_data() {
-        let zones = tempfile::tempdir().unwrap();
-        std::fs::create_dir(zones.path().join("Asia")).unwrap();
-        std::fs::write(zones.path().join("Asia/Tokyo"), "").unwrap();
-        let is_missing = |zone| is_missing(zone, &["/no/such/directory", zones.path().to_str().unwrap()]);
-        for known in ["", "Asia/Tokyo", ":Asia/Tokyo", "UTC", "Etc/UTC", "CST-8"] {
-            assert!(!is_missing(known), "{known}");
-        }
-        assert!(is_missing("Asia/Shanghai") && is_missing("PRC"));
     }
 
     #[test]

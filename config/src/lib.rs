@@ -64,6 +64,8 @@ pub mod system_names;
 pub mod tables;
 pub mod text;
 mod tier;
+#[doc(hidden)]
+pub mod time_zone;
 mod tls;
 mod tls_sources;
 pub mod unsupported;

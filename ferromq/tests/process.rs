@@ -8,6 +8,8 @@ mod cluster;
 mod platforms;
 #[path = "process/shadow.rs"]
 mod shadow;
+#[path = "process/time_zones.rs"]
+mod time_zones;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -266,10 +268,10 @@ fn the_start_names_what_has_no_effect_on_this_machine() {
     let dir = tempfile::tempdir().unwrap();
     let mut start = ferromq(dir.path());
     // This setting ends the start after the warnings.
-    start.args(["--set", "timerRocksDBEnable=true"]).env("TZ", "No/Where").env("JAVA_OPT", "-Drocketmq.zone.mode=a");
+    start.args(["--set", "timerRocksDBEnable=true"]).env("JAVA_OPT", "-Drocketmq.zone.mode=a");
     let output = start.output().unwrap();
     let warnings = String::from_utf8_lossy(&output.stderr);
-    assert!(warnings.contains("TZ=No/Where") && warnings.contains("-Drocketmq.zone.mode has no effect"), "{warnings}");
+    assert!(warnings.contains("-Drocketmq.zone.mode has no effect"), "{warnings}");
 }
 
 #[test]

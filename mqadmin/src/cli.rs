@@ -100,6 +100,7 @@ fn execute(command: &'static Command, arguments: Arguments) -> Result<(), Failur
     let mut context = Context::new(command, arguments);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
+        config::time_zone::check().map_err(Failure::new)?;
         context.select_servers().await?;
         (command.run)(&context).await
     });

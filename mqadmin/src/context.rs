@@ -148,12 +148,14 @@ impl Context {
     pub(crate) fn time(&self, key: &str) -> Result<Option<i64>, Failure> {
         const EXPECTED: &str = "epoch milliseconds, yyyy-MM-dd#HH:mm:ss:SSS, now, or a form like now-15m";
         let timestamp = self.read(key, EXPECTED, admin::time::parse)?;
+        // The end of a range is often in the future on purpose, for example at the end of the day.
+        let is_open_end = key == "e" && timestamp > Some(admin::time::now());
         if let Some(Err(error)) = self.get(key).map(admin::time::check_plausible) {
             if !self.arguments.is_read_only(self.command) {
                 return Err(Failure::usage(format!("invalid {}: {error}", self.spelling(key))));
             }
             self.warn(error);
-        } else if let Some(warning) = self.get(key).and_then(admin::time::warning) {
+        } else if let Some(warning) = self.get(key).and_then(admin::time::warning).filter(|_| !is_open_end) {
             self.warn(warning);
         }
         Ok(timestamp)

@@ -106,6 +106,7 @@ pub fn run(output: &Lines, checks: impl AsyncFnOnce(&mut Report)) -> Result<(), 
     let mut report = Report::default();
     tracing::subscriber::with_default(subscriber, || runtime.block_on(checks(&mut report)));
     report.log_file();
+    report.step(config::time_zone::check());
 
     let mut warnings = Vec::new();
     for line in String::from_utf8_lossy(&logged.0.lock()).lines().map(|line| line.trim().to_owned()) {

@@ -12,11 +12,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use chrono::SecondsFormat;
 use parking_lot::Mutex;
 use tracing::callsite::Identifier;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt};
@@ -26,6 +27,15 @@ use crate::log_file::{self, LogFile};
 
 /// Maximum number of lines a second from one place in the code.
 const LINES_PER_SECOND: u32 = 20;
+
+/// Writes the time of a line in RFC 3339, with the offset of the local time zone.
+struct LocalTime;
+
+impl FormatTime for LocalTime {
+    fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
+        writer.write_str(&config::time_zone::now().to_rfc3339_opts(SecondsFormat::Micros, true))
+    }
+}
 
 /// The lines that one place in the code has logged.
 struct Place {
@@ -70,7 +80,7 @@ impl Limit {
         for place in self.places.lock().values_mut() {
             let count = std::mem::take(&mut place.suppressed);
             if count > 0 {
-                let _ = SystemTime.format_time(&mut Writer::new(&mut text));
+                let _ = LocalTime.format_time(&mut Writer::new(&mut text));
                 let (level, target) = (place.metadata.level(), place.metadata.target());
                 let (file, line) = (place.metadata.file().unwrap_or("?"), place.metadata.line().unwrap_or(0));
                 let _ = writeln!(
@@ -109,7 +119,7 @@ static FILE_LINES: OnceLock<Arc<Lines>> = OnceLock::new();
 /// servers, and to `FERROMQ_STARTUP_FILE`.
 pub fn announce(output: &Lines, line: &str) {
     let mut record = String::new();
-    let _ = SystemTime.format_time(&mut Writer::new(&mut record));
+    let _ = LocalTime.format_time(&mut Writer::new(&mut record));
     let _ = write!(record, "  INFO startup: {line}");
     if let Some(path) = std::env::var_os("FERROMQ_STARTUP_FILE").filter(|path| !path.is_empty()).map(PathBuf::from)
         && let Err(error) = LogFile::open(path.clone()).and_then(|mut file| file.write_all(record.as_bytes()))
@@ -169,7 +179,7 @@ impl Log {
         let levels = format!("{levels},metrics=info");
         let chosen = std::env::var("FERROMQ_LOG").ok().and_then(|text| EnvFilter::try_new(with_layers(&text)).ok());
         let filter = chosen.unwrap_or_else(|| EnvFilter::new(levels));
-        let format = fmt::layer().with_ansi(false).with_writer(lines);
+        let format = fmt::layer().with_timer(LocalTime).with_ansi(false).with_writer(lines);
         tracing_subscriber::registry().with(filter).with(Limited(limit)).with(format).init();
         std::panic::set_hook(Box::new(|panic| {
             let backtrace = std::backtrace::Backtrace::capture();

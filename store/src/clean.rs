@@ -119,7 +119,7 @@ impl Cleaner {
             round.log.set_disk_full(true);
         }
         let asked = self.asked.fetch_update(Ordering::AcqRel, Ordering::Acquire, |left| left.checked_sub(1)).is_ok();
-        let hour = chrono::Timelike::hour(&chrono::Local::now());
+        let hour = chrono::Timelike::hour(&config::time_zone::now());
         let pace = Pace::new(config.clean_resource_interval, round.sleep);
         let (mut awaits_master, mut needs_reserve) = (false, false);
         if demand.delete || asked || disk::is_hour_to_delete(&config.delete_when, hour) {

@@ -4,15 +4,12 @@
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 
-use chrono::{Datelike, Local, Timelike};
-
 /// Random, where Java has an IP address and a process id. Bytes 4 and 5 are never 0, so it is no valid offset id.
 static PROCESS: LazyLock<String> =
     LazyLock::new(|| format!("{:08X}{:04X}{:08X}", fastrand::u32(..), fastrand::u16(1..), fastrand::u32(..)));
 static COUNTER: AtomicU16 = AtomicU16::new(0);
 
 pub(super) fn next() -> String {
-    let now = Local::now();
-    let millis = (now.day0() * 86_400 + now.num_seconds_from_midnight()) * 1000 + now.timestamp_subsec_millis();
+    let millis = config::time_zone::millis_since_month_start(crate::time::now());
     format!("{}{millis:08X}{:04X}", *PROCESS, COUNTER.fetch_add(1, Ordering::Relaxed))
 }

@@ -146,7 +146,9 @@ async fn serve(setup: BrokerSetup, proxy: Option<ProxySetup>, output: &Lines) ->
 
 /// The line that scripts of Java's proxy wait for.
 pub fn proxy_startup_line() -> String {
-    format!("{} rocketmq-proxy startup successfully\n", chrono::Utc::now().format("%a %b %d %H:%M:%S UTC %Y"))
+    let now = config::time_zone::now();
+    let zone = config::time_zone::offset_label(now.timestamp_millis());
+    format!("{} {zone} {} rocketmq-proxy startup successfully\n", now.format("%a %b %d %H:%M:%S"), now.format("%Y"))
 }
 
 /// The line that scripts wait for.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use auth::Directory;
-use chrono::Local;
 use program::off_worker;
 use tokio_util::sync::CancellationToken;
 use workers::clock::{Step, StepDetector};
@@ -296,13 +295,13 @@ fn flush_ops(parts: &Parts, _: Now) {
 
 fn update_statistics() -> impl FnMut(&Parts, Now) {
     let mut second = 0;
-    let mut day = Local::now().date_naive();
+    let mut day = config::time_zone::now().date_naive();
     move |parts, _| {
         second += 1;
         let topics = || parts.topics.snapshot().iter().map(|topic| topic.stats.clone()).collect();
         // With very many topics and groups this takes long.
         off_worker(|| parts.stats.tick(second, topics));
-        let today = Local::now().date_naive();
+        let today = config::time_zone::now().date_naive();
         if std::mem::replace(&mut day, today) != today {
             parts.stats.midnight();
         }

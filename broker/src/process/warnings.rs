@@ -8,9 +8,6 @@ use store::disk::{self, Partition};
 /// Returns one text for each finding.
 pub fn before_start(store: &MessageStoreConfig) -> Vec<String> {
     let mut found = config::history::property_warnings(&environment::java_properties());
-    if let Some(zone) = environment::missing_time_zone() {
-        found.push(format!("TZ={zone}: time zone data not found, so deleteWhen is in UTC: install the package tzdata"));
-    }
     if let Some(used) = disk::too_full(store, disk::partition) {
         let (used, level) = (used * 100.0, store.disk_clean_forcibly_level() * 100.0);
         found.push(format!(

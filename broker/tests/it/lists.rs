@@ -161,8 +161,7 @@ async fn offsets_times_and_subscriptions() {
     assert_eq!(spans.as_array().unwrap().len(), 1);
     let text = span["maxTimeStampStr"].as_str().unwrap();
     let parsed = chrono::NaiveDateTime::parse_from_str(text, "%Y-%m-%d#%H:%M:%S:%3f").unwrap();
-    let stored = chrono::DateTime::from_timestamp_millis(time("maxTimeStamp")).unwrap();
-    assert_eq!(parsed, stored.with_timezone(&chrono::Local).naive_local());
+    assert_eq!(parsed, config::time_zone::local_time(time("maxTimeStamp")).unwrap().naive_local());
     assert!(time("minTimeStamp") > 0 && time("minTimeStamp") <= time("consumeTimeStamp"));
     assert!(time("consumeTimeStamp") <= time("maxTimeStamp") && time("delayTime") >= 0);
     let none = Command::request(RequestCode::QUERY_CONSUME_TIME_SPAN).field("topic", "T9").field("group", "G1");

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::PathBuf;
 
+use config::{environment, time_zone};
 use controller::groups::Group;
 
 use crate::child::Child;
@@ -46,6 +47,10 @@ impl Server {
         let (output, file) = (log.try_clone()?, self.config_file());
         self.process.spawn(|command| {
             REMOVED_VARIABLES.into_iter().for_each(|variable| _ = command.env_remove(variable));
+            // The time zone is the one system property that the servers share with their supervisor.
+            if let Some(zone) = environment::java_property(time_zone::PROPERTY) {
+                command.env("JAVA_OPT_EXT", format!("-D{}={zone}", time_zone::PROPERTY));
+            }
             command.args([self.subcommand, "-c"]).arg(file).current_dir(&self.dir).stdout(output).stderr(log)
         })
     }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
-use chrono::{Local, NaiveDateTime, TimeDelta};
+use chrono::{NaiveDateTime, TimeDelta};
 use parking_lot::Mutex;
 
 pub use file::{Geometry, IndexFile};
@@ -369,7 +369,7 @@ impl Index {
 
     /// The name for a new file: the local time, but later than the name of the last file.
     fn next_name(&self, last: Option<&IndexFile>) -> String {
-        let now = Local::now().naive_local();
+        let now = config::time_zone::now().naive_local();
         let name = |time: NaiveDateTime| time.format(NAME_FORM).to_string();
         let last = last.and_then(|file| file.path().file_name()?.to_str().map(str::to_owned));
         match last {

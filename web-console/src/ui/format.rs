@@ -46,7 +46,7 @@ pub(crate) fn age(timestamp: i64) -> String {
 
 /// The server's time zone, as `UTC+01:00`.
 pub(crate) fn time_zone() -> String {
-    admin::time::format(admin::time::now(), "UTC%:z").replace("+00:00", "")
+    config::time_zone::offset_label(admin::time::now())
 }
 
 #[cfg(test)]

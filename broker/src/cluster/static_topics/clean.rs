@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chrono::{Local, Timelike};
+use chrono::Timelike;
 use config::{Live, MessageStoreConfig};
 use remoting::body::fastjson::{self, ObjectKey};
 use remoting::body::message_queue::MessageQueue;
@@ -43,7 +43,7 @@ impl Cleaner {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(PERIOD) => {}
             }
-            let due = is_hour_to_delete(&self.config.load().delete_when, Local::now().hour());
+            let due = is_hour_to_delete(&self.config.load().delete_when, config::time_zone::now().hour());
             if due {
                 tokio::select! {
                     () = stop.cancelled() => return,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use chrono::{Local, TimeZone};
 use remoting::body::consume_stats::{ConsumeTimeSpans, QueueTimeSpan};
 use remoting::body::message_queue::MessageQueue;
 use remoting::header::QueryConsumeTimeSpan;
@@ -94,6 +93,6 @@ impl TimeSpan {
 
 /// A time (ms since the epoch) as local text: `2026-11-29#17:27:20:776`.
 fn local(millis: i64) -> String {
-    let time = Local.timestamp_millis_opt(millis).single();
+    let time = config::time_zone::local_time(millis);
     time.map(|time| time.format("%Y-%m-%d#%H:%M:%S:%3f").to_string()).unwrap_or_default()
 }
