@@ -37,6 +37,10 @@ async fn reset_by_time(context: &Context) -> Result<(), Failure> {
     // With an offset, the required time is only a placeholder.
     let timestamp = if context.has("o") { context.read("s", "a time", admin::time::parse) } else { context.time("s") };
     let timestamp = timestamp?.ok_or_else(|| context.missing("s"))?;
+    if !context.has("o") && context.get("s").and_then(admin::time::parse_local).is_some() {
+        // The standard output stays as Java prints it.
+        crate::output::report(format_args!("the time of the reset is {}", admin::time::with_zone(timestamp)));
+    }
     let reset = request(context, Position::at(timestamp))?;
     let Reset { group, topic, .. } = &reset;
     let time = format!("timestamp(string)[{}], timestamp(long)[{timestamp}]", context.required("s")?);

@@ -47,6 +47,9 @@ pub(super) async fn preview(request: &Request) -> Result<Preview, Failure> {
     };
     let body = html! {
         @if let Some(warning) = warning { (ui::notice(Tone::Warning, format!("{warning}."))) }
+        @if let Position::Time(timestamp) = reset.position {
+            p { "The time of the reset is " (time::with_zone(timestamp)) "." }
+        }
         (effect(&plan))
     };
     let preview = Preview::new(title, body, commands, "Reset offsets", Url::group(&reset.group));
