@@ -16,6 +16,7 @@ mod produce;
 mod production;
 mod stream_jobs;
 mod targets;
+mod time_zones;
 mod trace_rights;
 
 use remoting::RequestCode;

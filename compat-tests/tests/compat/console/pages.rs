@@ -43,6 +43,7 @@ fn from_the_first_message_to_a_reset_a_crash_and_a_deletion() {
     let next_year = admin::time::with_seconds(admin::time::now() + 365 * 86_400_000);
     let future = [("topic", "orders"), ("position", "time"), ("time", &next_year)];
     let preview = client.submit(&form, "/group/reset", &future);
+    preview.assert(200, &admin::time::with_zone(admin::time::parse(&next_year).unwrap()));
     let reset = client.submit(preview.assert(200, "is in the future"), "/group/reset", &[]);
     let undo = client.submit(reset.assert(200, "Lag 0 messages"), "/group/reset", &[]);
     client.submit(&undo, "/group/reset", &[]).assert(200, "Lag 7 messages");

@@ -15,6 +15,7 @@ pub struct Mqadmin {
     directory: PathBuf,
     user: Option<(&'static str, &'static str)>,
     has_tls: bool,
+    variables: Vec<(String, String)>,
 }
 
 /// What a command has printed.
@@ -36,6 +37,7 @@ impl Cluster {
             directory: self.dir.path().to_owned(),
             user: self.admin,
             has_tls: false,
+            variables: Vec::new(),
         }
     }
 }
@@ -49,6 +51,13 @@ impl Mqadmin {
     /// Connects with TLS, and accepts any certificate.
     pub fn with_tls(&self) -> Mqadmin {
         Mqadmin { has_tls: true, ..self.clone() }
+    }
+
+    /// Sets an environment variable.
+    pub fn with_env(&self, name: &str, value: &str) -> Mqadmin {
+        let mut changed = self.clone();
+        changed.variables.push((name.to_owned(), value.to_owned()));
+        changed
     }
 
     /// Returns the path of a file that commands name without a directory.
@@ -67,7 +76,7 @@ impl Mqadmin {
             // The machine's own disk may be nearly full.
             command.args(["--max-disk", "100"]);
         }
-        command.env_clear().env("NAMESRV_ADDR", &self.name_server);
+        command.env_clear().env("NAMESRV_ADDR", &self.name_server).envs(self.variables.clone());
         command.envs(self.has_tls.then_some(("JAVA_OPT_EXT", "-Dtls.enable=true")));
         command
             .envs(self.user.iter().flat_map(|user| [("ROCKETMQ_ACCESS_KEY", user.0), ("ROCKETMQ_SECRET_KEY", user.1)]));
