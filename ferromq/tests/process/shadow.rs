@@ -1,5 +1,8 @@
 //! `ferromq shadow`, for one master and for all masters.
 
+#[path = "shadow/starting_source.rs"]
+mod starting_source;
+
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::os::unix::fs::{PermissionsExt, symlink};

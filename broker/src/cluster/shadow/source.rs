@@ -20,6 +20,9 @@ use super::SourceSettings;
 use crate::base::identity::Identity;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// A server that is starting or overloaded rejects requests with these codes.
+const TEMPORARY_CODES: [ResponseCode; 3] =
+    [ResponseCode::SYSTEM_ERROR, ResponseCode::SYSTEM_BUSY, ResponseCode::SERVICE_NOT_AVAILABLE];
 
 /// The state of a source at one time.
 pub(crate) struct Source {
@@ -179,6 +182,7 @@ impl SourceClient {
     }
 }
 
+/// A rejection has the kind `ResourceBusy` if the request may succeed later, and otherwise `PermissionDenied`.
 async fn call(client: &Client, address: &str, code: RequestCode) -> io::Result<Command> {
     let response = client.call(address, Command::request(code), REQUEST_TIMEOUT).await;
     let response = response.map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error))?;
@@ -186,5 +190,11 @@ async fn call(client: &Client, address: &str, code: RequestCode) -> io::Result<C
         return Ok(response);
     }
     let remark = response.remark.unwrap_or_default();
-    Err(io::Error::new(io::ErrorKind::PermissionDenied, format!("{address} rejects the request {}: {remark}", code.0)))
+    let message = format!("{address} rejects the request {}: {remark}", code.0);
+    // A starting Java broker fails with a system error, but ACL 1.0 denies access with that code too.
+    let code = ResponseCode(response.code);
+    let is_denied = admin::Error::Rejected { address: address.to_owned(), code, remark }.is_denied();
+    let may_pass = TEMPORARY_CODES.contains(&code) && !is_denied;
+    let kind = if may_pass { io::ErrorKind::ResourceBusy } else { io::ErrorKind::PermissionDenied };
+    Err(io::Error::new(kind, message))
 }
