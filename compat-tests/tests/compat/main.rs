@@ -25,6 +25,7 @@ mod mqadmin_all;
 mod native_admin;
 mod networks;
 mod old_kernel;
+mod otlp;
 mod pop;
 mod released;
 mod replay;

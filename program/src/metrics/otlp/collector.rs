@@ -47,6 +47,8 @@ const SYSTEM_ROOTS: [&str; 4] = [
 const RETRYABLE_STATUSES: [u32; 6] = [1, 4, 10, 11, 14, 15];
 /// Those of a proxy that gRPC reads as `UNAVAILABLE`.
 const RETRYABLE_HTTP_STATUSES: [u16; 4] = [429, 502, 503, 504];
+/// A request that the collector does not process is tried on so many connections.
+const MAX_ATTEMPTS: usize = 3;
 /// Limit of a response, before and after decompression.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 /// Limit of a collector's text in the server log.
@@ -61,6 +63,9 @@ type AnyError = Box<dyn Error + Send + Sync>;
 pub(super) enum Failure {
     #[error("cannot connect: {0}")]
     Connect(AnyError),
+    /// The connection was closing, and the collector has certainly not processed the request.
+    #[error("the collector takes no requests: {0}")]
+    NotProcessed(AnyError),
     #[error("no response: {0}")]
     NoResponse(AnyError),
     #[error("the response has HTTP status {}, or is not gRPC", .0.as_u16())]
@@ -75,7 +80,7 @@ impl Failure {
     /// Whether the data of the request is to be sent again. What may have arrived is not: it would count twice.
     pub(super) fn is_retryable(&self) -> bool {
         match self {
-            Failure::Connect(_) => true,
+            Failure::Connect(_) | Failure::NotProcessed(_) => true,
             Failure::NoResponse(_) | Failure::PartlyRejected { .. } => false,
             Failure::Http(status) => RETRYABLE_HTTP_STATUSES.contains(&status.as_u16()),
             Failure::Rejected { status, .. } => RETRYABLE_STATUSES.contains(status),
@@ -178,22 +183,38 @@ pub(super) struct Connection<'a> {
 
 impl Connection<'_> {
     /// Sends one request. `body` is a [`grpc_message`](super::proto::grpc_message).
+    ///
+    /// A collector that limits the age of its connections ends them between or during requests. If it has not processed
+    /// this request, the request is sent again on a new connection.
     pub(super) async fn export(&mut self, body: Vec<u8>) -> Result<(), Failure> {
+        let body = Bytes::from(body);
+        for _ in 1..MAX_ATTEMPTS {
+            match self.send(body.clone()).await {
+                Err(Failure::NotProcessed(_)) => *self = self.collector.connect().await?,
+                result => return result,
+            }
+        }
+        self.send(body).await
+    }
+
+    async fn send(&mut self, body: Bytes) -> Result<(), Failure> {
         let collector = self.collector;
-        let mut request = Request::new(Full::from(body));
+        let mut request = Request::new(Full::new(body));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = collector.uri.clone();
         *request.headers_mut() = collector.headers.clone();
         for (name, value) in PROTOCOL_HEADERS {
             request.headers_mut().insert(name, HeaderValue::from_static(value));
         }
-        // The collector may have closed the connection after the previous request. This one is then certainly unsent.
-        collector.in_time(async { Ok(self.requests.ready().await?) }).await.map_err(Failure::Connect)?;
         let call = async {
-            let (head, body) = self.requests.send_request(request).await?.into_parts();
-            Ok((head, Limited::new(body, MAX_RESPONSE_BYTES).collect().await?))
+            let (head, body) = match self.requests.send_request(request).await {
+                Ok(response) => response.into_parts(),
+                Err(error) if is_unprocessed(&error) => return Ok(Err(Failure::NotProcessed(error.into()))),
+                Err(error) => return Err(error.into()),
+            };
+            Ok(Ok((head, Limited::new(body, MAX_RESPONSE_BYTES).collect().await?)))
         };
-        let (head, body) = collector.in_time(call).await.map_err(Failure::NoResponse)?;
+        let (head, body) = collector.in_time(call).await.map_err(Failure::NoResponse)??;
         // A response without a message may have its status in the headers.
         let trailers = body.trailers().unwrap_or(&head.headers);
         let trailer = |name| trailers.get(name).and_then(|value| value.to_str().ok());
@@ -211,6 +232,14 @@ impl Connection<'_> {
             }
         }
     }
+}
+
+/// Whether a request was never written, or HTTP/2 guarantees that the server has ignored it (RFC 9113, section 8.7).
+fn is_unprocessed(error: &hyper::Error) -> bool {
+    // h2 reports a GOAWAY only to the requests after the last one that the server has accepted.
+    let is_refusal = |cause: &h2::Error| cause.is_go_away() || cause.reason() == Some(h2::Reason::REFUSED_STREAM);
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
+    error.is_canceled() || cause.is_some_and(|cause| cause.is_remote() && is_refusal(cause))
 }
 
 fn decode(body: &[u8]) -> Option<ExportResponse> {

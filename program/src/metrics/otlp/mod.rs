@@ -1,7 +1,7 @@
 //! Pushes metrics in the OpenTelemetry protocol: to a collector (`OTLP_GRPC`), or as JSON to the server log (`LOG`).
 //!
-//! A blocking thread reads the metrics and hands them to the task in batches, one at a time. Nothing is queued or
-//! retried: a failure ends the export, and the next one has the current values.
+//! A blocking thread reads the metrics and hands them to the task in batches, one at a time. Nothing is queued. Only
+//! a request that the collector has certainly not processed is sent again; otherwise the next export has the current values.
 
 mod batch;
 mod collector;
@@ -153,7 +153,11 @@ impl Push {
                 baselines.lock().commit(batch.totals, time);
             }
             let is_broken = matches!(sent, Err(Failure::NoResponse(_)));
+            let has_given_up = matches!(sent, Err(Failure::Connect(_) | Failure::NotProcessed(_)));
             result = result.and(sent);
+            if has_given_up {
+                break;
+            }
             // A collector that fails on a new connection too is down, and each request would wait for its timeout.
             let is_down = std::mem::replace(&mut is_reconnected, is_broken) && is_broken;
             if let Some(collector) = self.collector.as_ref().filter(|_| is_broken) {

@@ -1,3 +1,5 @@
+mod closing_connections;
+
 use std::convert::Infallible;
 use std::io::Read;
 use std::path::Path;
@@ -311,20 +313,4 @@ fn targets_are_parsed_or_rejected() {
     }
     assert!(matches!(address("a:4317"), Err(BadSetting::Roots(_))));
     assert!(matches!(Push::to_log(&Settings { log_interval_millis: 0, ..SETTINGS }), Err(BadSetting::Interval(_))));
-}
-
-#[tokio::test]
-async fn a_request_after_the_collector_has_closed_the_connection_is_retried() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let target = format!("http://{}", listener.local_addr().unwrap());
-    let collector = Collector::new(&target, "", LONG_TIMEOUT, Path::new("/")).unwrap();
-    let mut connection = collector.connect().await.unwrap();
-    drop(listener.accept().await.unwrap());
-    // A request that is written before the client notices the end may have arrived.
-    let retryable = async {
-        while !connection.export(Vec::new()).await.unwrap_err().is_retryable() {
-            tokio::task::yield_now().await;
-        }
-    };
-    assert!(tokio::time::timeout(Duration::from_secs(60), retryable).await.is_ok());
 }
