@@ -1,7 +1,7 @@
 //! The machines in their network, under load.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use compat_tests::harness::{HaProxy, until};
 use serde_json::json;
@@ -209,9 +209,7 @@ fn wait_until_in_sync(machines: &mut [Machine]) -> usize {
     master.expect("until has seen it")
 }
 
-/// Returns the time in UTC, by which a step is found in the servers' logs.
+/// Returns the local time, by which a step is found in the servers' logs.
 fn time_of_day() -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seconds = now.as_secs();
-    format!("{:02}:{:02}:{:02}.{:03}", seconds / 3600 % 24, seconds / 60 % 60, seconds % 60, now.subsec_millis())
+    config::time_zone::now().format("%H:%M:%S%.3f").to_string()
 }
