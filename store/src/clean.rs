@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use config::MessageStoreConfig;
+use parking_lot::Mutex;
 use workers::clock::{host_millis, untrusted_step};
 
 use crate::commitlog::CommitLog;
@@ -38,7 +39,7 @@ pub(crate) struct Cleaner {
     /// Rounds left in which expired files go at any hour.
     asked: AtomicU32,
     /// Queues and index hold nothing that points before this offset of the log.
-    cleaned: AtomicU64,
+    pub(crate) cleaned: AtomicU64,
     /// A queue could not be written because the disk is full.
     no_space: AtomicBool,
     /// A replica deletes by age only the files before this offset.
@@ -46,6 +47,8 @@ pub(crate) struct Cleaner {
     /// The last round has kept an expired file because of `master_start`.
     pub(crate) awaits_master: AtomicBool,
     pub(crate) gate: RetentionGate,
+    /// When the disk usage last forced a deletion.
+    pub(crate) last_early_deletion: Mutex<Option<Instant>>,
 }
 
 /// The parts of the store that a round works on.
@@ -80,6 +83,7 @@ impl Default for Cleaner {
             master_start: AtomicU64::new(0),
             awaits_master: AtomicBool::new(false),
             gate: RetentionGate::default(),
+            last_early_deletion: Mutex::default(),
         }
     }
 }
@@ -130,6 +134,9 @@ impl Cleaner {
             let clock: fn() -> i64 = if asked { host_millis } else { trusted_millis };
             let is_released = |end| {
                 let is_released = self.is_released(round, end, at_once);
+                if at_once && is_released {
+                    *self.last_early_deletion.lock() = Some(Instant::now());
+                }
                 (awaits_master, needs_reserve) = (round.is_replica && !is_released, at_once && !is_released);
                 is_released
             };

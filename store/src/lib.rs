@@ -93,6 +93,7 @@ pub mod replicate;
 pub mod restore_mark;
 mod retention;
 mod retention_gate;
+mod retention_report;
 mod rocksdb_queues;
 #[doc(hidden)]
 pub mod rollback_point;
@@ -116,5 +117,7 @@ pub use reader::Deferred;
 pub use recovery::{cut_log, delete_log, prepend_log};
 pub use repair::{CopyRequest, NoCopy, RepairError};
 pub use retention_gate::{DeletionReason, RETENTION_BLOCKED, ReleaseRequest, RetentionGate};
+#[doc(hidden)]
+pub use retention_report::DiskLimit;
 pub use store::*;
 pub use watermark::{Watermark, WatermarkReader};

@@ -14,6 +14,7 @@ mod ext;
 pub mod files;
 mod flush;
 mod listing;
+mod log_bytes;
 mod mapped;
 mod mark;
 mod recover;
@@ -40,6 +41,8 @@ pub(crate) use database::{Storage, StoredQueue, for_each_stored};
 pub use entries::Entries;
 pub use ext::ExtUnit;
 pub(crate) use ext::is_address;
+#[doc(hidden)]
+pub use log_bytes::LogBytes;
 #[cfg(any(debug_assertions, feature = "failpoints"))]
 pub use mapped::limit_mapped_files;
 pub(crate) use mark::ByMark;

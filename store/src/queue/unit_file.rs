@@ -21,6 +21,7 @@ use arc_swap::{ArcSwapOption, Guard};
 use parking_lot::Mutex;
 
 use super::files::Shape;
+use super::log_bytes::CountedEntries;
 use super::mapped::Mapped;
 use super::write_buffer::WriteBuffer;
 use crate::error::{StoreError, of_open, of_sync};
@@ -49,6 +50,7 @@ pub struct UnitFile {
     reserved: AtomicUsize,
     mapped: ArcSwapOption<Mapped>,
     path: PathBuf,
+    pub(super) counted: Mutex<CountedEntries>,
 }
 
 impl UnitFile {
@@ -63,6 +65,7 @@ impl UnitFile {
             reserved: AtomicUsize::new(0),
             buffer: Mutex::default(),
             is_buffered: AtomicBool::new(false),
+            counted: Mutex::default(),
         }
     }
 
