@@ -3,10 +3,11 @@
 //! A request uses `+name` to set an attribute and `-name` to remove it. Stored names have no sign.
 
 use std::collections::{BTreeMap, HashSet};
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::time::Duration;
 
 use config::spelling;
+use config::system_names::{DLQ_PREFIX, RETRY_PREFIX};
 use thiserror::Error;
 
 use crate::body::subscription_group::SubscriptionGroupConfig;
@@ -32,6 +33,8 @@ impl AttributeError {
 enum Values {
     OneOf(&'static [&'static str]),
     Range(i64, i64),
+    /// A number from 1 to this maximum. Unlike Java's remark for a range, the remark always names the valid values.
+    Limit(i64),
     Bool,
     Any,
 }
@@ -83,6 +86,36 @@ const TRACE_ENABLED: &str = "trace.enabled";
 #[doc(hidden)]
 pub fn is_traced(attributes: &Attributes) -> bool {
     attributes.get(TRACE_ENABLED).is_some_and(|value| value == "true")
+}
+
+/// The attribute that limits a topic's bytes in the commit log of each broker.
+#[doc(hidden)]
+pub const QUOTA_BYTES: &str = "quota.bytes";
+/// The attribute that limits the messages per second that producers send to a topic on each broker.
+#[doc(hidden)]
+pub const PRODUCE_RATE: &str = "produce.rate";
+const MAX_PRODUCE_RATE: i64 = 10_000_000;
+/// The remark of a send that one of these two attributes rejects begins with this text and the topic.
+#[doc(hidden)]
+pub const TOPIC_LIMIT_REMARK: &str = "[QUOTA]topic ";
+
+/// The limits for the sends to one topic on one broker.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TopicLimits {
+    /// The value of `quota.bytes`.
+    pub bytes: Option<NonZeroU64>,
+    /// The value of `produce.rate`.
+    pub rate: Option<NonZeroU64>,
+}
+
+impl TopicLimits {
+    /// Returns `None` for a topic without limits. Retries and dead letters are never limited.
+    pub fn of(topic: &str, attributes: &Attributes) -> Option<TopicLimits> {
+        let [bytes, rate] = [QUOTA_BYTES, PRODUCE_RATE].map(|name| attributes.get(name)?.parse().ok());
+        let is_exempt = topic.starts_with(RETRY_PREFIX) || topic.starts_with(DLQ_PREFIX);
+        (bytes.or(rate).is_some() && !is_exempt).then_some(TopicLimits { bytes, rate })
+    }
 }
 
 /// The attribute that limits a group's messages per second on each broker.
@@ -148,11 +181,13 @@ pub const TOPIC: &[Attribute] = &[
         values: Values::OneOf(&["UNSPECIFIED", "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", "LITE"]),
     },
     Attribute { name: RESERVE_TIME, changeable: true, values: Values::Range(-1, i64::MAX) },
-    // The next four attributes do not exist in Java, which keeps unknown attributes unchanged.
+    // The next six attributes do not exist in Java, which keeps unknown attributes unchanged.
     Attribute { name: RETENTION, changeable: true, values: Values::Range(1, 100 * 366 * 24) },
     Attribute { name: FAILOVER_BROKERS, changeable: true, values: Values::Any },
     Attribute { name: CONSUME_START, changeable: true, values: Values::OneOf(&[REQUESTED]) },
     Attribute { name: TRACE_ENABLED, changeable: true, values: Values::OneOf(&["true", "false"]) },
+    Attribute { name: QUOTA_BYTES, changeable: true, values: Values::Limit(i64::MAX) },
+    Attribute { name: PRODUCE_RATE, changeable: true, values: Values::Limit(MAX_PRODUCE_RATE) },
     Attribute { name: "lite.topic.expiration", changeable: true, values: Values::Range(-1, 30 * 24 * 60) },
 ];
 
@@ -217,7 +252,7 @@ pub fn alter(
         if sign == Some('-') {
             after.remove(name);
         } else {
-            attribute.values.check(value)?;
+            attribute.values.check(name, value)?;
             after.insert(name.to_owned(), value.clone());
         }
     }
@@ -230,7 +265,7 @@ fn suggestion<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
 }
 
 impl Values {
-    fn check(self, value: &str) -> Result<(), AttributeError> {
+    fn check(self, name: &str, value: &str) -> Result<(), AttributeError> {
         match self {
             Values::OneOf(set) if !set.contains(&value) => {
                 Err(AttributeError(format!("value is not in set: [{}]", set.join(", "))))
@@ -240,6 +275,9 @@ impl Values {
                 Ok(_) => Err(AttributeError(format!("value is not in range({min}, {max})"))),
                 Err(_) => Err(AttributeError(format!("For input string: \"{value}\""))),
             },
+            Values::Limit(max) if !value.parse().is_ok_and(|number| (1..=max).contains(&number)) => {
+                Err(AttributeError(format!("{name} must be a whole number from 1 to {max}, without a unit")))
+            }
             Values::Bool if !value.eq_ignore_ascii_case("true") && !value.eq_ignore_ascii_case("false") => {
                 Err(AttributeError("boolean attribute format is wrong.".to_owned()))
             }
@@ -278,6 +316,13 @@ mod tests {
                 "",
                 "attempt to delete a nonexistent key: trace.enable (did you mean trace.enabled?)",
             ),
+            (
+                TOPIC,
+                "+quota.bytes",
+                "10GB",
+                "quota.bytes must be a whole number from 1 to 9223372036854775807, without a unit",
+            ),
+            (TOPIC, "+produce.rate", "0", "produce.rate must be a whole number from 1 to 10000000, without a unit"),
             (GROUP, "+consumer.mode", "BROADCAST", "unsupported key: consumer.mode (did you mean consume.mode?)"),
             (GROUP, "+consume.mode", "BROADCASTING", "value is not in set: [SHARED, BROADCAST]"),
         ] {

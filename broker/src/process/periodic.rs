@@ -13,6 +13,7 @@ use crate::access::clients::ScanClock;
 use crate::consume::pop::deadlines::PopDeadlines;
 use crate::consume::pull::cold_limits;
 use crate::reports::backlog::RetentionGuard;
+use crate::reports::usage::UsageCounter;
 use crate::requests::handlers::restore_subscriptions;
 use crate::roles::failover::{CopiedCounter, LogRepair};
 use crate::roles::member_expiry::MemberExpiry;
@@ -137,6 +138,7 @@ impl TaskSpawner<'_> {
         let interval = |parts: &Parts| millis(parts.config.load().transaction_metric_flush_interval);
         self.every("transaction-counts-save", interval, |parts, _| parts.transactions.persist());
         self.every("statistics", |_| SECOND, update_statistics());
+        self.tasks.spawn_job("topic-bytes", UsageCounter::new(self.parts));
         self.tasks.spawn_job("offsets-save", save_offsets(self.parts));
     }
 

@@ -1,7 +1,8 @@
-//! Read-only views across all services: metrics, consumer lag, and the backlog for tools and retention.
+//! Read-only views across all services: metrics, consumer lag, the bytes of topics, and the backlog for tools and retention.
 //!
 //! This layer may use `wiring` and all below it.
 
 pub(crate) mod backlog;
 pub(crate) mod lag;
 pub mod metrics;
+pub(crate) mod usage;

@@ -196,7 +196,8 @@ impl Parts {
         let storage = Storage::open(&tables, tier.as_ref(), shadow)?;
         let restored = tier.as_ref().map(|tier| ServiceProgress::restored(tier, &storage.store)).transpose()?.flatten();
         restored.iter().try_for_each(|restored| restored.restore_timer(&storage.store, &setup.store))?;
-        let delivery = Delivery::load(&tables, &storage, levels, origin)?;
+        let quotas = Arc::new(Quotas::new(quotas));
+        let delivery = Delivery::load(&tables, &storage, levels, origin, quotas.clone())?;
         let state_log =
             failover::open_state_log(&tables.dir, &storage.store, &tables.store_config, inventory, &delivery.sender)?;
         if let Some(state_log) = &state_log {
@@ -267,7 +268,7 @@ impl Parts {
             config,
             users,
             protection: setup.protection,
-            quotas: Arc::new(Quotas::new(quotas)),
+            quotas,
             store_config,
             settings: Arc::new(settings),
             settings_version: DataVersion::new(),

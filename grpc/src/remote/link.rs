@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use remoting::attributes::TOPIC_LIMIT_REMARK;
 use remoting::client::{Client, ClientError};
 use remoting::server::Router;
 use remoting::wire::FLAG_RESPONSE;
@@ -131,7 +132,11 @@ impl Link {
                 }
             },
         };
-        if !result.as_ref().is_ok_and(|response| !STALE_ROUTE.contains(&ResponseCode(response.code))) {
+        let is_route_valid = |response: &Command| {
+            !STALE_ROUTE.contains(&ResponseCode(response.code))
+                || response.remark.as_deref().is_some_and(|remark| remark.starts_with(TOPIC_LIMIT_REMARK))
+        };
+        if !result.as_ref().is_ok_and(is_route_valid) {
             self.peer.target.locator.invalidate(topic.as_deref());
         }
         if let (Some(introduction), Some(change), Ok(Command { code: 0, .. })) =

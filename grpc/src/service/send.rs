@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use auth::{Action, Need, ResourceKind};
 use bytes::{BufMut, Bytes};
 use config::system_names::{DLQ_PREFIX, RETRY_PREFIX};
+use remoting::attributes::TOPIC_LIMIT_REMARK;
 use remoting::fields::Text;
 use remoting::header::SendRequest;
 use remoting::sharding::NoQueue;
@@ -160,8 +161,12 @@ impl Service {
             broker.send(caller, &header, batch.as_ref().unwrap_or(first.body)).await
         };
         let sent = sent.await;
-        if sent.as_ref().is_err_and(Error::is_server_failure) {
-            self.queue_selector.avoid(name);
+        match &sent {
+            Err(error) if error.message.starts_with(TOPIC_LIMIT_REMARK) => {
+                self.queue_selector.avoid_for_topic(name, topic)
+            }
+            Err(error) if error.is_server_failure() => self.queue_selector.avoid(name),
+            _ => {}
         }
         sent.map(|sent| (name, sent)).map_err(|error| match first.sharding_key {
             Some(_) if is_unregistered(&error) || is_connect_error(&error) => {

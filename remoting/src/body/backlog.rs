@@ -7,6 +7,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::topic_sizes::{DiskForecast, TopicSize};
+
 /// The field of SET_DRAINING (900010): `true` starts a drain, and `false` cancels it.
 pub const DRAINING: &str = "draining";
 /// The producer group of `mqadmin`. A draining broker accepts the dead letters that it redrives.
@@ -67,6 +69,22 @@ pub struct Backlog {
     /// The most recent abandoned transactions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub abandoned: Vec<Undelivered>,
+    /// This is set if the disk will soon reach its limit.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_forecast: Option<DiskForecast>,
+    /// The largest topics, and the one that grows fastest.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub largest_topics: Vec<TopicSize>,
+    /// The time since the disk usage last forced a deletion, in ms.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub early_deletion_age: Option<u64>,
+    /// The sends that `quota.bytes` has recently rejected, by topic.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics_at_quota: Vec<Undelivered>,
 }
 
 /// Messages of a topic that the broker does not deliver.

@@ -37,4 +37,6 @@ pub mod topic;
 pub mod topic_config_list;
 pub mod topic_list;
 pub mod topic_queue_mapping;
+#[doc(hidden)]
+pub mod topic_sizes;
 pub mod topic_stats;

@@ -3,6 +3,7 @@
 //! They are off by default. A change by UPDATE_BROKER_CONFIG counts at once.
 
 mod buckets;
+mod topic_limits;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -18,6 +19,7 @@ use remoting::body::diagnostics::Throttle;
 use smallvec::SmallVec;
 
 use self::buckets::{Buckets, Take};
+pub(crate) use self::topic_limits::SendSize;
 use crate::access::recent::Recent;
 
 const SECOND: u64 = 1_000_000_000;
@@ -123,7 +125,12 @@ impl Quotas {
     /// # Errors
     /// The quota.
     pub fn admit(&self, asked: &Asked<'_>) -> Result<(), Exceeded> {
-        self.admit_at(asked, u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX))
+        self.admit_at(asked, self.now())
+    }
+
+    /// Returns the time of the buckets.
+    fn now(&self) -> u64 {
+        u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
 
     fn admit_at(&self, asked: &Asked<'_>, now: u64) -> Result<(), Exceeded> {

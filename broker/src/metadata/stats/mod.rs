@@ -11,9 +11,10 @@ mod put_times;
 mod queues;
 mod seconds;
 mod topic_histograms;
+mod topic_usage;
 mod window;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ pub use queues::QueueCounters;
 pub use seconds::Traffic;
 pub use store::clock::now_millis;
 pub use topic_histograms::{Recorded, SIZES, TopicHistograms};
+pub(crate) use topic_usage::{TopicUsage, UsageCount};
 pub use window::Window;
 
 use crate::base::limits::{self, Priority, Reservation, STATISTICS};
@@ -89,6 +91,8 @@ pub struct Stats {
     /// When the broker started (ms since the epoch).
     pub boot_millis: i64,
     pub(crate) expired: expired::ExpiredMessages,
+    /// Whether the first count of the topics' bytes after the startup is still running.
+    pub(crate) is_counting_topic_bytes: AtomicBool,
     /// All messages put into the store, and their bytes.
     pub puts: Counter<2>,
     /// Puts that failed.
@@ -143,6 +147,7 @@ impl Stats {
         Stats {
             boot_millis: now_millis(),
             expired: expired::ExpiredMessages::default(),
+            is_counting_topic_bytes: AtomicBool::new(true),
             puts: Counter::default(),
             put_failures: Counter::default(),
             user_puts: Counter::default(),

@@ -17,6 +17,7 @@ mod sorted;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
+use std::num::NonZeroU64;
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::Arc;
@@ -33,7 +34,7 @@ use store::{AppendError, Queue, Store, StoreError};
 
 use crate::base::limits;
 use crate::base::names::{self, SystemTopics};
-use crate::metadata::stats::TopicStats;
+use crate::metadata::stats::{TopicStats, TopicUsage};
 use crate::metadata::tables::attributes::{self, AttributeError};
 use crate::metadata::tables::case_conflict::{CaseConflict, CaseRule};
 use crate::metadata::tables::deletions::{Deletion, DeletionLock, DeletionLog, Deletions};
@@ -66,6 +67,8 @@ pub struct Topic {
     made: Change,
     /// Statistics; changes of the settings keep them.
     pub stats: Arc<TopicStats>,
+    /// Its bytes in the commit log; changes of the settings keep them.
+    pub(crate) usage: Arc<TopicUsage>,
     /// Cached data for sends.
     pub send_cache: SendCache,
     /// Cached data for pulls.
@@ -75,20 +78,28 @@ pub struct Topic {
 impl Topic {
     fn new(config: TopicConfig, stats: Arc<TopicStats>, system: &SystemTopics) -> Topic {
         let (send_cache, made) = (SendCache::new(&config, system), Change::default());
-        Topic { send_cache, config, made, stats, pull_cache: PullCache::default() }
+        Topic { send_cache, config, made, stats, usage: Arc::default(), pull_cache: PullCache::default() }
     }
 
     /// A topic of the table. It keeps the statistics of the one that it replaces.
     fn replacing(old: Option<Arc<Topic>>, mut config: TopicConfig, system: &SystemTopics, made: Change) -> Arc<Topic> {
         queue_limit::clamp(&mut config.read_queue_nums, &config.topic_name);
         queue_limit::clamp(&mut config.write_queue_nums, &config.topic_name);
-        let (stats, made) = old.map_or_else(|| (Arc::default(), made), |old| (old.stats.clone(), old.made));
-        Arc::new(Topic { made, ..Topic::new(config, stats, system) })
+        Arc::new(match old {
+            Some(old) => {
+                Topic { made: old.made, usage: old.usage.clone(), ..Topic::new(config, old.stats.clone(), system) }
+            }
+            None => Topic { made, ..Topic::new(config, Arc::default(), system) },
+        })
     }
 
     /// The settings.
     pub fn config(&self) -> &TopicConfig {
         &self.config
+    }
+
+    pub(crate) fn quota_bytes(&self) -> Option<NonZeroU64> {
+        self.send_cache.limits?.bytes
     }
 
     /// Whether its messages belong to lite topics.

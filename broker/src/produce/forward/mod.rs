@@ -13,5 +13,6 @@ mod retry_topics;
 pub use local::{Destination, Forwarded, Forwarder, ForwarderParts, NoDestination, append, copy_of, existing_queue};
 pub(crate) use local::{destination_was_deleted, final_destination};
 pub(crate) use recovery::{JavaPosition, MAX_SCAN_BYTES, TIME_MARGIN, file_before, is_copy_of};
+pub(crate) use remote::BROKER_PRODUCER_GROUP_PREFIX;
 pub use remote::{EscapeBridge, EscapeError};
 pub(crate) use retry_topics::{RetryTopics, SharedRetryFilter, add_origin, marks_pop_retry};

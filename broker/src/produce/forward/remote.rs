@@ -26,6 +26,8 @@ use crate::base::names;
 use crate::cluster::namesrv_link::NamesrvLink;
 use crate::cluster::namesrv_link::routes::RouteError;
 
+/// The producer group with which a broker forwards messages begins with this text, as in Java.
+pub(crate) const BROKER_PRODUCER_GROUP_PREFIX: &str = "InnerProducerGroup_";
 /// The time limit of a send.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a route is used, also an empty one.
@@ -157,7 +159,7 @@ impl EscapeBridge {
             return Err(EscapeError::NoRoute(routed_by.to_owned()));
         };
         let properties = Properties::new(message.properties);
-        let own = format!("InnerProducerGroup_{}_{}", self.identity.name, self.identity.role.id());
+        let own = format!("{BROKER_PRODUCER_GROUP_PREFIX}{}_{}", self.identity.name, self.identity.role.id());
         let group = properties.get("PGROUP").filter(|group| !group.is_empty()).unwrap_or(&own);
         let half = message.sys_flag & sys_flag::TRANSACTION == sys_flag::TRANSACTION_PREPARED;
         let mut kept = Vec::with_capacity(message.properties.len());

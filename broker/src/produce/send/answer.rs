@@ -7,7 +7,7 @@ use remoting::server::{Cx, Outcome};
 use remoting::{FieldSink, Reply, ResponseCode, WriteHeader};
 
 use super::reply::Replied;
-use super::{MAX_RECONSUME_VERSION, Request, Sender, Sent};
+use super::{MAX_RECONSUME_VERSION, Request, SendError, Sender, Sent};
 use crate::access::clients::Producers;
 use crate::base::message::refusal::Refusal;
 
@@ -17,14 +17,20 @@ impl Sender {
         if cx.request().version < MAX_RECONSUME_VERSION {
             fields.max_reconsume_times = None;
         }
-        let sent = self.send(&request_of(cx, &fields), |sent| self.answer_sent(cx, sent));
-        sent.unwrap_or_else(|refusal| {
+        match self.send_or_throttle(&request_of(cx, &fields), |sent| self.answer_sent(cx, sent)) {
+            Ok(outcome) => outcome,
             // In Java these two come from layers before the one that adds the fields.
-            if refusal.code == ResponseCode::NOT_LEADER_FOR_QUEUE || refusal == Refusal::busy() {
-                return refusal.into();
+            Err(SendError::Refused(refusal))
+                if refusal.code == ResponseCode::NOT_LEADER_FOR_QUEUE || refusal == Refusal::busy() =>
+            {
+                refusal.into()
             }
-            self.answer_refusal(cx, &refusal)
-        })
+            Err(SendError::Refused(refusal)) => self.answer_refusal(cx, &refusal),
+            Err(SendError::Throttled(refusal, delay)) => Outcome::Later(Box::pin(async move {
+                tokio::time::sleep(delay).await;
+                refusal.into()
+            })),
+        }
     }
 
     /// Answers at once, or after flush and replication.

@@ -13,6 +13,7 @@ mod check;
 mod delay;
 mod durable;
 mod half;
+mod limits;
 mod put;
 mod reply;
 mod request;
@@ -33,6 +34,7 @@ use store::{Appended, Store};
 pub(crate) use check::random_queue;
 pub use durable::Durable;
 pub(crate) use durable::respond_when_durable;
+pub(crate) use limits::SendError;
 pub use put::Message;
 pub use request::{Request, Sent};
 pub(crate) use retry::{DLQ_QUEUES, MAX_RECONSUME_VERSION};
@@ -40,6 +42,7 @@ pub(crate) use targets::is_batch;
 pub use unique_id::UniqueIds;
 
 use crate::access::clients::QueueLocks;
+use crate::access::quotas::Quotas;
 use crate::base::identity::Identity;
 use crate::base::message::delay_levels::DelayLevels;
 use crate::base::message::properties::{Known, Properties};
@@ -52,6 +55,7 @@ use crate::metadata::tables::static_topics::StaticTopics;
 use crate::metadata::tables::topics::TopicTable;
 use crate::metadata::tables::transaction_counts::TransactionCounts;
 use crate::produce::timer::Timer;
+use check::ChosenQueue;
 use durable::Need;
 use targets::Targets;
 
@@ -102,6 +106,8 @@ pub struct Sender {
     unconfirmed: Arc<AtomicUsize>,
     /// The number of connected slaves. It is set only for a store from RocketMQ 4.
     connected_slaves: Option<Arc<AtomicUsize>>,
+    /// Without the quotas, topics have no limits.
+    quotas: Option<Arc<Quotas>>,
 }
 
 /// The cached data and buffers of a thread.
@@ -148,10 +154,15 @@ impl Sender {
             ids: UniqueIds::new(parts.identity.store_host.ip()),
             own,
             connected_slaves: None,
+            quotas: None,
             owner: OWNERS.fetch_add(1, Ordering::Relaxed),
             unconfirmed: Arc::default(),
             parts,
         }
+    }
+
+    pub(crate) fn with_quotas(self, quotas: Arc<Quotas>) -> Sender {
+        Sender { quotas: Some(quotas), ..self }
     }
 
     /// Stores a message or a batch, and returns what `answer` makes of the result. The result borrows from
@@ -163,16 +174,29 @@ impl Sender {
     /// # Errors
     /// The message is refused and not stored.
     pub fn send<R>(&self, request: &Request<'_>, answer: impl FnOnce(Sent<'_>) -> R) -> Result<R, Refusal> {
+        self.send_or_throttle(request, answer)
+            .map_err(|(SendError::Refused(refusal) | SendError::Throttled(refusal, _))| refusal)
+    }
+
+    /// As [`Sender::send`], for a caller that can delay a rejection.
+    pub(crate) fn send_or_throttle<R>(
+        &self,
+        request: &Request<'_>,
+        answer: impl FnOnce(Sent<'_>) -> R,
+    ) -> Result<R, SendError> {
         if self.is_closed() {
-            return Err(Refusal::busy());
+            return Err(Refusal::busy().into());
         }
         let config = self.parts.config.load();
         let sent = LOCAL.with_borrow_mut(|local| {
             let chosen = self.check(&mut local.targets, &config, request)?;
             local.message_ids.clear();
-            let stored = match request.fields.batch {
-                true => self.send_batch(&config, local, request, &chosen)?,
-                false => self.send_one(&config, local, request, &chosen)?,
+            let stored = match local.targets.get(chosen.at).topic.send_cache.limits {
+                None => self.store(&config, local, request, &chosen)?,
+                Some(limits) => {
+                    let topic = local.targets.get(chosen.at).topic.clone();
+                    self.store_within(limits, &topic, request, || self.store(&config, local, request, &chosen))?
+                }
             };
             let (queue_id, queue_offset) = chosen.as_requested(stored.queue_id, stored.appended.queue_offset);
             let unique_key = local.properties.text(Known::UniqueKey);
@@ -187,11 +211,25 @@ impl Sender {
                 durable: self.durable_send(stored.need, stored.appended.end),
             }))
         });
-        sent.inspect_err(|refusal: &Refusal| {
-            if refusal.code != ResponseCode::NOT_LEADER_FOR_QUEUE {
+        sent.inspect_err(|error: &SendError| {
+            if matches!(error, SendError::Refused(refusal) if refusal.code != ResponseCode::NOT_LEADER_FOR_QUEUE) {
                 self.parts.stats.put_failures.add([1]);
             }
         })
+    }
+
+    #[inline]
+    fn store(
+        &self,
+        config: &BrokerConfig,
+        local: &mut Local,
+        request: &Request<'_>,
+        chosen: &ChosenQueue,
+    ) -> Result<Stored, Refusal> {
+        match request.fields.batch {
+            true => self.send_batch(config, local, request, chosen),
+            false => self.send_one(config, local, request, chosen),
+        }
     }
 
     /// Whether all messages are refused before any check: on a slave, and while the store is busy. With

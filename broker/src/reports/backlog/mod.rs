@@ -1,6 +1,7 @@
 //! The messages that this broker has yet to deliver, for retention and for the admin tools.
 
 mod count;
+mod disk;
 mod list;
 mod locate;
 mod pending;

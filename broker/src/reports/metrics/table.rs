@@ -69,7 +69,7 @@ pub(super) const TABLE: &[Section] = &[
         gauge("rocketmq_consumer_queueing_latency_milliseconds", BACKLOG, "Age of the oldest ready message", groups::unpulled_age),
         counter("rocketmq_send_to_dlq_messages_total", OUT, "Messages moved to the dead-letter queue (DLQ)", groups::dead_letters),
         counter("rocketmq_sent_back_messages_total", OUT, "Messages that consumers sent back for a retry (not in Java)", groups::sent_back),
-        counter("ferromq_expired_messages_total", &["topic", "consumer_group"], "Messages that retention deleted before the group read them. A series appears with its first loss", groups::expired),
+        counter("ferromq_expired_messages_total", &["topic", "consumer_group"], "Messages that retention deleted before the group read them, and its pending dead letters. A series appears with its first loss", groups::expired),
     ], deprecated: &[] },
     Section { key: "enableTransactionMetrics", is_on: |config| config.enable_transaction_metrics, metrics: &[
         gauge("rocketmq_half_messages", TOPIC, "Open transactions", transactions::open),
@@ -85,6 +85,8 @@ pub(super) const TABLE: &[Section] = &[
         gauge("rocketmq_storage_size_bytes", DISK, "Disk usage of the file system that holds `storePathRootDir`", store::used_bytes),
         gauge("rocketmq_storage_disk_used_ratio", &["path"], "Used part of the file system of `storePathRootDir` and of each commit log directory, from 0 to 1 (not in Java)", store::used_ratio),
         gauge("rocketmq_storage_log_bytes", DISK, "Size of the commit log (not in Java)", store::log_bytes),
+        gauge("ferromq_topic_log_bytes", TOPIC, "Bytes of a topic in the commit log. An empty topic has no series", topics::log_bytes),
+        gauge("ferromq_topic_quota_bytes", TOPIC, "The topic's `quota.bytes`, if it has one", topics::quota_bytes),
         gauge("rocketmq_storage_flush_behind_bytes", DISK, "Commit log bytes not yet flushed to disk", store::unflushed_bytes)
             .in_otlp("rocketmq_storage_flush_behind_bytes", "bytes"),
         gauge("rocketmq_storage_dispatch_behind_bytes", DISK, "Commit log bytes not yet dispatched to consume queues and index", store::undispatched_bytes)

@@ -96,8 +96,7 @@ impl Guard {
     ) -> Result<(), Error> {
         let counted = self.authorizer.check(principal, &Operation::new(Scope::Resources(&[]), Some(traffic)));
         if let Err(Rejection::Throttled(exceeded)) = &counted {
-            let remaining = caller.deadline.map_or(Duration::MAX, |deadline| deadline - Instant::now());
-            tokio::time::sleep(exceeded.rejection_delay().min(remaining.saturating_sub(DEADLINE_MARGIN))).await;
+            delay_rejection(caller, exceeded.rejection_delay()).await;
         }
         Ok(counted?)
     }
@@ -162,6 +161,12 @@ impl Guard {
         let origin = || topic.strip_prefix(names::RETRY_PREFIX)?.strip_prefix(group)?.strip_prefix(['_', '+']);
         origin().filter(|_| !self.topics.contains(topic)).unwrap_or(topic)
     }
+}
+
+/// Waits before a quota rejects a call, but not until the deadline of that call.
+pub(super) async fn delay_rejection(caller: &Caller, delay: Duration) {
+    let remaining = caller.deadline.map_or(Duration::MAX, |deadline| deadline - Instant::now());
+    tokio::time::sleep(delay.min(remaining.saturating_sub(DEADLINE_MARGIN))).await;
 }
 
 /// The permissions of a consumer. `None` stands for all topics.

@@ -13,10 +13,10 @@ use remoting::server::CallError;
 use remoting::server::in_process::{Addresses, Callback, InProcessConnection, InProcessServer};
 use remoting::{Command, ResponseCode};
 
-use super::guard::{Guard, unauthorized};
+use super::guard::{Guard, delay_rejection, unauthorized};
 use crate::access::authorization::{Principal, Traffic};
 use crate::consume::pop::Popper;
-use crate::produce::send::{self, Sender};
+use crate::produce::send::{self, SendError, Sender};
 
 /// Serves calls without a socket.
 #[derive(Clone)]
@@ -43,11 +43,19 @@ impl LocalBroker {
             self.guard.check_light_queues(caller, header, body)?;
         }
         let request = send::Request { fields: header, body, born_host: caller.peer.socket, client: caller.peer.client };
-        let (sent, durable) = self.sender.send(&request, |sent| {
+        let stored = self.sender.send_or_throttle(&request, |sent| {
             let recall_handle = sent.recall_handle.map(str::to_owned);
             let log_offset = log_offset(sent.message_id).unwrap_or(-1);
             (Sent { queue_offset: sent.queue_offset, log_offset, recall_handle }, sent.durable)
-        })?;
+        });
+        let (sent, durable) = match stored {
+            Ok(stored) => stored,
+            Err(SendError::Refused(refusal)) => return Err(refusal.into()),
+            Err(SendError::Throttled(refusal, delay)) => {
+                Box::pin(delay_rejection(caller, delay)).await;
+                return Err(refusal.into());
+            }
+        };
         let Some(durable) = durable else { return Ok(sent) };
         durable.count_call();
         // Boxed, so that the future of a send that does not wait stays small.

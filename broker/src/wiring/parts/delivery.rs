@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::storage::Storage;
 use super::tables::Tables;
+use crate::access::quotas::Quotas;
 use crate::base::message::delay_levels::DelayLevels;
 use crate::base::names;
 use crate::metadata::store_origin::StoreOrigin;
@@ -33,6 +34,7 @@ impl Delivery {
         storage: &Storage,
         levels: Arc<DelayLevels>,
         origin: StoreOrigin,
+        quotas: Arc<Quotas>,
     ) -> Result<Delivery, StartError> {
         let Tables { dir, identity, config, store_config, stats, topics, groups, clients, static_topics, link, .. } =
             tables;
@@ -73,7 +75,7 @@ impl Delivery {
             ha: ha.clone(),
             link: link.clone(),
         });
-        let sender = Arc::new(sender.with_origin(origin));
+        let sender = Arc::new(sender.with_origin(origin).with_quotas(quotas));
         let schedule = Arc::new(Schedule::load(
             dir,
             ScheduleParts {

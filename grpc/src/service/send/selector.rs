@@ -16,7 +16,7 @@ const SLOTS: usize = 1021;
 /// The round-robin positions of topics, and the recent failures of brokers.
 pub(in crate::service) struct QueueSelector {
     positions: Box<[AtomicU32]>,
-    /// Milliseconds after `created`; 0 for a healthy broker.
+    /// Milliseconds after `created`; 0 for a healthy broker. The second half is for pairs of a broker and a topic.
     avoided_until: Box<[AtomicU64]>,
     created: Instant,
 }
@@ -25,7 +25,7 @@ impl Default for QueueSelector {
     fn default() -> QueueSelector {
         QueueSelector {
             positions: (0..SLOTS).map(|_| AtomicU32::new(fastrand::u32(..))).collect(),
-            avoided_until: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            avoided_until: (0..2 * SLOTS).map(|_| AtomicU64::new(0)).collect(),
             created: Instant::now(),
         }
     }
@@ -36,12 +36,16 @@ impl QueueSelector {
     /// SDKs spread their sends over the brokers' endpoints.
     pub(super) fn next(&self, topic: &str, route: &TopicRoute, local: Option<&str>) -> Option<WriteQueue> {
         let queues = &route.write_queues[..];
-        let position = self.positions[slot(topic)].fetch_add(1, Relaxed) as usize;
+        let topic_slot = slot(topic);
+        let position = self.positions[topic_slot].fetch_add(1, Relaxed) as usize;
         let pick = |queues: &[WriteQueue]| position.checked_rem(queues.len()).map(|index| queues[index]);
         if route.brokers.len() == 1 {
             return pick(queues);
         }
-        let is_healthy = |queue: &WriteQueue| !self.is_avoided(&route.brokers[queue.broker].name);
+        let is_healthy = |queue: &WriteQueue| {
+            let broker_slot = slot(&route.brokers[queue.broker].name);
+            !self.is_avoided(broker_slot) && !self.is_avoided(pair_slot(broker_slot, topic_slot))
+        };
         let local = route.brokers.iter().position(|broker| Some(&*broker.name) == local);
         let local = queues.chunk_by(|a, b| a.broker == b.broker).find(|queues| Some(queues[0].broker) == local);
         local.and_then(pick).filter(is_healthy).or_else(|| pick(queues).filter(is_healthy)).or_else(|| {
@@ -52,14 +56,27 @@ impl QueueSelector {
 
     /// Prefers other brokers for a while.
     pub(in crate::service) fn avoid(&self, broker: &str) {
-        let until = self.created.elapsed() + FAILURE_BACKOFF;
-        self.avoided_until[slot(broker)].store(until.as_millis() as u64, Relaxed);
+        self.avoid_slot(slot(broker));
     }
 
-    fn is_avoided(&self, broker: &str) -> bool {
-        let until = self.avoided_until[slot(broker)].load(Relaxed);
+    /// Prefers other brokers for a while, but only for one topic.
+    pub(super) fn avoid_for_topic(&self, broker: &str, topic: &str) {
+        self.avoid_slot(pair_slot(slot(broker), slot(topic)));
+    }
+
+    fn avoid_slot(&self, slot: usize) {
+        let until = self.created.elapsed() + FAILURE_BACKOFF;
+        self.avoided_until[slot].store(until.as_millis() as u64, Relaxed);
+    }
+
+    fn is_avoided(&self, slot: usize) -> bool {
+        let until = self.avoided_until[slot].load(Relaxed);
         until != 0 && self.created.elapsed() < Duration::from_millis(until)
     }
+}
+
+fn pair_slot(broker_slot: usize, topic_slot: usize) -> usize {
+    SLOTS + (broker_slot * 31 + topic_slot) % SLOTS
 }
 
 fn slot(name: &str) -> usize {

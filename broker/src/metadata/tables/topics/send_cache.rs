@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use remoting::attributes::TopicLimits;
 use remoting::body::topic::TopicConfig;
 use smallvec::SmallVec;
 use store::{Queue, Store};
@@ -25,6 +26,7 @@ pub struct SendCache {
     pub compacted: bool,
     /// Whether the queues are batch consume queues (`queue.type=BatchCQ`).
     pub batch_queues: bool,
+    pub(crate) limits: Option<TopicLimits>,
     /// Most topics have few queues, which need no separate allocation.
     by_id: OnceLock<SmallVec<[OnceLock<CachedQueue>; 4]>>,
 }
@@ -58,6 +60,7 @@ impl SendCache {
             user: !system.contains(name),
             compacted: attribute("cleanup.policy") == Some("COMPACTION"),
             batch_queues: attribute("queue.type") == Some("BatchCQ"),
+            limits: TopicLimits::of(name, &topic.attributes),
             by_id: OnceLock::new(),
         }
     }

@@ -16,6 +16,20 @@ pub(in crate::reports::metrics) fn number(scrape: &Scrape, series: &mut Series<'
     series.add(&[], scrape.topics.len());
 }
 
+pub(in crate::reports::metrics) fn log_bytes(scrape: &Scrape, series: &mut Series<'_>) {
+    for topic in scrape.topics.iter().filter(|topic| topic.usage.bytes() > 0) {
+        series.add(&[&topic.topic_name], topic.usage.bytes());
+    }
+}
+
+pub(in crate::reports::metrics) fn quota_bytes(scrape: &Scrape, series: &mut Series<'_>) {
+    for topic in scrape.topics.iter() {
+        if let Some(quota) = topic.quota_bytes() {
+            series.add(&[&topic.topic_name], quota.get());
+        }
+    }
+}
+
 pub(in crate::reports::metrics) fn messages_in(scrape: &Scrape, series: &mut Series<'_>) {
     each_size(scrape, |labels, bytes| series.add(labels, bytes.count()));
 }

@@ -10,8 +10,10 @@ use auth::ResourceKind;
 use remoting::body::backlog::{Backlog, Part, Subscription};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode, header};
+use store::Store;
 
 use super::diagnostics::get;
+use crate::access::quotas::Quotas;
 use crate::access::users::Users;
 use crate::base::identity::Identity;
 use crate::metadata::tables::groups::Groups;
@@ -33,6 +35,8 @@ pub(super) const ROUTE: Route = Route {
             users: parts.users.clone(),
             topics: parts.topics.clone(),
             groups: parts.groups.clone(),
+            store: parts.store.clone(),
+            quotas: parts.quotas.clone(),
             counter: BacklogCounter::new(parts),
         })
     },
@@ -51,6 +55,8 @@ struct GetBacklog {
     users: Arc<Users>,
     topics: Arc<TopicTable>,
     groups: Arc<Groups>,
+    store: Arc<Store>,
+    quotas: Arc<Quotas>,
     counter: BacklogCounter,
 }
 
@@ -106,6 +112,15 @@ impl GetBacklog {
                         Some(group) => groups.contains(group),
                         None => request.consumer_group.is_none() && may_get(ResourceKind::Topic, &it.topic),
                     });
+                }
+                backlog.early_deletion_age = self.store.time_since_early_deletion().map(|age| age.as_millis() as u64);
+                if may_get(ResourceKind::Cluster, &self.identity.cluster) {
+                    backlog.disk_forecast = self.counter.disk_forecast(&groups);
+                    backlog.largest_topics = self.counter.largest_topics(|topic| may_get(ResourceKind::Topic, topic));
+                }
+                if request.consumer_group.is_none() {
+                    backlog.topics_at_quota = self.quotas.topics_at_quota(&self.topics);
+                    backlog.topics_at_quota.retain(|it| may_get(ResourceKind::Topic, &it.topic));
                 }
                 backlog.overdue =
                     self.counter.overdue().filter(|_| may_get(ResourceKind::Cluster, &self.identity.cluster));

@@ -8,11 +8,14 @@ mod keys;
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use auth::{Need, ResourceKind};
 use remoting::body::diagnostics::{Diagnostics, Part, TopicReport};
+use remoting::body::topic_sizes::{SIZES_PART, TopicSizes};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode, header};
+use serde::Serialize;
 use store::Store;
 
 use self::groups::GroupReports;
@@ -22,9 +25,11 @@ use crate::access::quotas::Quotas;
 use crate::access::users::Users;
 use crate::base::identity::Identity;
 use crate::base::names;
+use crate::metadata::stats::Stats;
 use crate::metadata::tables::groups::Groups;
 use crate::metadata::tables::queue_limit;
 use crate::metadata::tables::topics::{Topic, TopicTable};
+use crate::reports::usage::size_of_topic;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 
@@ -42,6 +47,7 @@ pub(super) const ROUTE: Route = Route {
             topics: parts.topics.clone(),
             groups: parts.groups.clone(),
             store: parts.store.clone(),
+            stats: parts.stats.clone(),
             group_reports: GroupReports::new(parts),
             key_reports: KeyReports::new(parts.settings.clone()),
         })
@@ -56,6 +62,7 @@ header! {
     pub struct DiagnosticsRequest<'a> {
         "part" part: Cow<'a, str>,
         "after" after: Option<Cow<'a, str>>,
+        "topic" topic: Option<Cow<'a, str>>,
         "consumerGroup" consumer_group: Option<Cow<'a, str>>,
     }
 }
@@ -67,6 +74,7 @@ struct GetDiagnostics {
     topics: Arc<TopicTable>,
     groups: Arc<Groups>,
     store: Arc<Store>,
+    stats: Arc<Stats>,
     group_reports: GroupReports,
     key_reports: KeyReports,
 }
@@ -96,7 +104,12 @@ impl Handler for GetDiagnostics {
             Some(Part::Config) => {
                 of_cluster(&|| Diagnostics { keys: self.key_reports.list(), ..Diagnostics::default() })
             }
-            _ => Reply::error(ResponseCode::INVALID_PARAMETER, "part is not topics, groups, rejections or config"),
+            _ if request.part == SIZES_PART => {
+                self.sizes(cx, &principal, request.topic.as_deref(), after).unwrap_or_else(|busy| busy)
+            }
+            _ => {
+                Reply::error(ResponseCode::INVALID_PARAMETER, "part is not topics, groups, sizes, rejections or config")
+            }
         }
         .into()
     }
@@ -120,6 +133,19 @@ impl GetDiagnostics {
             }
         }
         Ok(encode(&page))
+    }
+
+    fn sizes(&self, cx: &Cx<'_>, principal: &Principal, only: Option<&str>, after: &str) -> Result<Reply, Reply> {
+        // The flag is read first, so that a response without it has the final sizes.
+        let is_counting = self.stats.is_counting_topic_bytes.load(Ordering::Acquire);
+        let all = only.map_or_else(|| self.topics.snapshot(), |name| Vec::from_iter(self.topics.get(name)));
+        let rest = &all[all.partition_point(|topic| topic.topic_name.as_str() <= after)..];
+        let _held = queue_limit::hold_list(cx, rest.len().min(PAGE_ENTRIES))?;
+        let listed = rest.iter().filter(|topic| topic.usage.bytes() > 0 || topic.quota_bytes().is_some());
+        let visible = listed.filter(|topic| principal.authorize([get(ResourceKind::Topic, &topic.topic_name)]).is_ok());
+        let topics: Vec<_> = visible.take(PAGE_ENTRIES).map(|topic| size_of_topic(topic)).collect();
+        let next = topics.get(PAGE_ENTRIES - 1).map(|last| last.topic.clone());
+        Ok(encode(&TopicSizes { topics, next, is_counting }))
     }
 
     fn groups(&self, cx: &Cx<'_>, principal: &Principal, only: Option<&str>, after: &str) -> Result<Reply, Reply> {
@@ -161,7 +187,7 @@ pub(super) fn get(kind: ResourceKind, name: &str) -> Need<'_> {
 }
 
 /// No Java program reads it, so it is plain JSON.
-fn encode(body: &Diagnostics) -> Reply {
+fn encode(body: &impl Serialize) -> Reply {
     match serde_json::to_vec(body) {
         Ok(body) => Reply::ok().body(body),
         Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()),
