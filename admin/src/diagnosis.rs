@@ -4,6 +4,7 @@ mod audit;
 mod certificates;
 mod cluster;
 mod corruption;
+mod disk;
 mod group;
 mod hosts;
 mod listeners;
@@ -39,6 +40,7 @@ pub fn diagnose(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
 pub fn diagnose_audited(snapshot: &Snapshot, audit: &Audit, thresholds: &Thresholds) -> Vec<Finding> {
     let mut findings = diagnose(snapshot, thresholds);
     for finding in &mut findings {
+        disk::explain(finding, audit, snapshot);
         audit::recommend_shared_queues(finding, audit, snapshot);
         audit::allow_mixed_shared_group(finding, audit, snapshot, thresholds);
     }
@@ -339,6 +341,10 @@ causes! {
     EphemeralStore = "ephemeral-store", "Ephemeral store";
     /// Some members of a group with shared queues get ordinary ones.
     MembersNotSharing = "members-not-sharing", "Members do not share";
+    /// At the present rates, a disk soon forces its broker to delete messages early, or to reject sends.
+    DiskFilling = "disk-filling", "Disk filling";
+    /// A broker rejects sends to a topic because of its `quota.bytes`.
+    TopicAtQuota = "topic-at-quota", "Topic at its quota";
 }
 
 impl Serialize for Cause {

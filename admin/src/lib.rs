@@ -44,6 +44,8 @@ pub mod snapshot;
 pub mod static_topics;
 pub mod text;
 pub mod time;
+#[doc(hidden)]
+pub mod topic_sizes;
 pub mod topics;
 pub mod trace;
 

@@ -10,7 +10,7 @@ use super::certificates::expiry;
 use super::cluster::{self, panicked_jobs};
 use super::listeners::unreachable_group;
 use super::units::{counted, duration};
-use super::{Cause, Finding, REPEAT_PROMOTE, Severity, Subject, Thresholds};
+use super::{Cause, Finding, REPEAT_PROMOTE, Severity, Subject, Thresholds, disk};
 use crate::audit::{Audit, Disagreement};
 use crate::drain::DrainStatus;
 use crate::metadata::{Kind, Record};
@@ -32,7 +32,8 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     for (broker, backlog) in &audit.backlogs {
         findings.extend(backlog.blocked.iter().filter_map(|it| blocked(broker, it, thresholds)));
         findings.extend(overdue(broker, backlog, thresholds));
-        findings.extend(backlog.expired.iter().map(|it| expired(broker, it)));
+        findings.extend(backlog.expired.iter().map(|it| disk::explain_loss(expired(broker, it), it, backlog)));
+        findings.extend(disk::findings(broker, backlog, snapshot));
         findings.extend(backlog.abandoned.iter().map(|it| abandoned(broker, it)));
     }
     let mut by_record = BTreeMap::<_, Vec<_>>::new();
@@ -264,9 +265,7 @@ fn undelivered(cause: Cause, broker: &Broker, messages: &Undelivered, summary: S
 }
 
 fn expired(broker: &Broker, lost: &Undelivered) -> Finding {
-    let advice = "Raise the retention time, add disk space, or make the group faster.";
-    let summary = format!("Retention has deleted {} of {}.", counted(lost.messages, "unread message"), lost.topic);
-    undelivered(Cause::ExpiredMessages, broker, lost, summary).advice(advice)
+    undelivered(Cause::ExpiredMessages, broker, lost, format!("Retention has deleted {}.", disk::describe_loss(lost)))
 }
 
 fn abandoned(broker: &Broker, transactions: &Undelivered) -> Finding {

@@ -28,6 +28,8 @@ const RETRY_STORM_SHARE: f64 = 0.25;
 /// Lower rates are what smoothing leaves of the past.
 const NEGLIGIBLE_RATE: f64 = 0.01;
 
+pub(super) const CLEAR_EXPIRED_OFFSETS: &str = "Consumers continue at the first retained message, and a reset of these queues to that message clears this finding.";
+
 /// Remedies that need a broker's address or permissions come only with the `snapshot`.
 pub(super) fn findings(group: &GroupState, snapshot: Option<&Snapshot>, thresholds: &Thresholds) -> Vec<Finding> {
     let case = Case { snapshot, ..Case::new(group, thresholds) };
@@ -97,10 +99,10 @@ impl<'a> Case<'a> {
         Some(
             self.finding(Cause::OffsetPastRetention, Severity::Critical, summary)
                 .evidence(queues().map(line))
-                .advice(
-                    "They are lost; consumers continue at the first retained message. Raise fileReservedTime or add \
-                     disk space. A reset of these queues to their first retained messages clears this finding.",
-                )
+                .advice(format!(
+                    "They are lost. If they were older than fileReservedTime, raise it or make the group faster. Otherwise \
+                     the disk usage forced their deletion; see cleanFileForciblyEnable. {CLEAR_EXPIRED_OFFSETS}"
+                ))
                 .commands(queues().filter_map(reset))
                 .commands([self.command("consumerProgress")]),
         )

@@ -160,6 +160,7 @@ impl Admin {
                 Ok(messages) => plan.hazards.push(Hazard::DeletesMessages { topic: topic(), messages }),
                 Err(error) => plan.hazards.push(Hazard::Unchecked { topic: topic(), error }),
             }
+            plan.hazards.extend(self.ineffective_retention(&changes, &mut retentions).await);
             let removes_type = |change: &&Change| {
                 let is_default = |old: &Settings| old.is_of_type("NORMAL") || old.is_of_type("UNSPECIFIED");
                 change.origin.is_some()

@@ -17,6 +17,7 @@ mod production;
 mod stream_jobs;
 mod targets;
 mod time_zones;
+mod topic_bytes;
 mod trace_rights;
 
 use remoting::RequestCode;

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use admin::history::Series;
 use admin::snapshot::{Snapshot, TopicKind, TopicState};
+use admin::topic_sizes::{SizeReports, TotalSize};
 use maud::{Markup, html};
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
@@ -48,12 +49,17 @@ async fn list(request: &Request) -> Result<Response, Failure> {
         .iter()
         .find(|(key, ..)| *key == tabs.selected)
         .map_or(TopicKind::Application, |(.., kind)| *kind);
-    let body = html! { (super::groups::incomplete(&sample.snapshot)) (tabs) (table(request, &sample, kind)) };
+    let sizes = request.admin().topic_sizes(&sample.snapshot, None).await;
+    let body = html! { (super::groups::incomplete(&sample.snapshot)) (tabs) (table(request, &sample, &sizes, kind)) };
     let create = html! { a.button.primary href="/topics/create" { "Create topic" } };
     Ok(Page::new("Topics", body).actions(create).live().into())
 }
 
-fn table(request: &Request, sample: &Sample, kind: TopicKind) -> Markup {
+fn table(request: &Request, sample: &Sample, sizes: &SizeReports, kind: TopicKind) -> Markup {
+    let topics = || sample.snapshot.topics.iter().filter(|topic| topic.kind == kind);
+    let sizes: HashMap<_, _> =
+        topics().filter_map(|it| Some((&it.name, sizes.total_of(it, &sample.snapshot)?))).collect();
+    let size = |topic: &&TopicState| sizes.get(&topic.name);
     let groups = group_counts(&sample.snapshot);
     let groups = |topic: &&TopicState| groups.get(topic.name.as_str()).copied().unwrap_or(0);
     let name = |topic: &&TopicState| {
@@ -77,13 +83,22 @@ fn table(request: &Request, sample: &Sample, kind: TopicKind) -> Markup {
         (TopicKind::Application, true) => ui::empty(Icon::TOPICS, "No topics yet", "Create one to send a message."),
         (_, true) => ui::empty(Icon::TOPICS, "No such topics", "Brokers create them when they are needed."),
     };
-    Table::new(sample.snapshot.topics.iter().filter(|topic| topic.kind == kind))
+    Table::new(topics())
         .search("Search topics", |topic| &topic.name)
         .column(Column::text("Topic", name).sort_by_text(|topic| &topic.name))
         .column(Column::number("Input", input).sort_by(|topic| topic.input_rate.map(f64::to_bits)))
         .column(
             Column::number("Messages", |topic: &&TopicState| ui::sum(topic.messages))
                 .sort_by(|topic| topic.messages.lower_bound()),
+        )
+        .column(
+            Column::number("Size", |topic| ui::or_unknown(size(topic).map(TotalSize::describe_bytes)))
+                .sort_by(|topic| size(topic).map(|size| size.bytes)),
+        )
+        .column(
+            Column::number("Growth", |topic| ui::or_unknown(size(topic).map(TotalSize::describe_growth)))
+                .sort_by(|topic| size(topic).map(|size| size.bytes_per_second))
+                .optional(),
         )
         .column(
             Column::number("Queues", |topic: &&TopicState| topic.queues()).sort_by(|topic| topic.queues()).optional(),

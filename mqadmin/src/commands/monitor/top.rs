@@ -4,11 +4,14 @@ mod screen;
 mod table;
 mod terminal;
 
+use std::collections::BTreeMap;
 use std::io::{IsTerminal, stdin, stdout};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin::diagnosis::{Finding, Thresholds, diagnose};
 use admin::snapshot::{Scope, Snapshot};
+use admin::topic_sizes::{SizeReports, TotalSize};
 use serde::Serialize;
 
 use self::table::{Table, View};
@@ -27,15 +30,33 @@ pub(super) const TOP: Command =
 
 /// A snapshot with its findings.
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Update<'a> {
     #[serde(flatten)]
     snapshot: &'a Snapshot,
     findings: Vec<Finding>,
+    topic_sizes: BTreeMap<&'a str, TotalSize>,
 }
 
 impl Update<'_> {
-    fn new(snapshot: &Snapshot) -> Update<'_> {
-        Update { snapshot, findings: diagnose(snapshot, &Thresholds::default()) }
+    fn new(ClusterSample { snapshot, sizes }: &ClusterSample) -> Update<'_> {
+        let topic_sizes =
+            snapshot.topics.iter().filter_map(|topic| Some((topic.name.as_str(), sizes.total_of(topic, snapshot)?)));
+        Update { snapshot, findings: diagnose(snapshot, &Thresholds::default()), topic_sizes: topic_sizes.collect() }
+    }
+}
+
+/// What `top` reads for one update.
+#[derive(Default)]
+struct ClusterSample {
+    snapshot: Arc<Snapshot>,
+    sizes: SizeReports,
+}
+
+impl ClusterSample {
+    async fn take(sampler: &mut Sampler) -> ClusterSample {
+        let snapshot = sampler.sample().await;
+        ClusterSample { sizes: sampler.admin.topic_sizes(&snapshot, None).await, snapshot }
     }
 }
 
@@ -49,8 +70,9 @@ async fn top(context: &Context) -> Result<(), Failure> {
     let mut snapshot = sampler.sample().await;
     for round in 0..count.unwrap_or(1) {
         tokio::time::sleep(interval).await;
-        snapshot = sampler.sample().await;
-        let update = Update::new(&snapshot);
+        let sample = ClusterSample::take(&mut sampler).await;
+        snapshot = sample.snapshot.clone();
+        let update = Update::new(&sample);
         context.emit_item(&update, |out| {
             let table = Table::new(view, &update);
             out!(out, "{}", if round > 0 { "\n" } else { "" });

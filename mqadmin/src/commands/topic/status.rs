@@ -1,7 +1,9 @@
 //! Shows the offsets of a topic's queues.
 
 use admin::time;
-use admin::topics::QueueStats;
+use admin::topic_sizes::TotalSize;
+use admin::topics::{QueueStats, TopicStats};
+use serde::Serialize;
 
 use super::TOPIC;
 use crate::{Command, Context, Failure, Opt, java};
@@ -11,14 +13,31 @@ pub(super) const TOPIC_STATUS: Command =
         .options(&[
             TOPIC,
             Opt::value("c", "cluster", "asks the brokers of this cluster, or of a light queue's parent topic"),
-        ]);
+        ])
+        .details("With --json, `size` has the topic's bytes in the commit log, their growth, and each broker's quota.");
+
+#[derive(Serialize)]
+struct TopicStatus {
+    #[serde(flatten)]
+    stats: TopicStats,
+    /// This is `None` if no broker of the topic reports sizes.
+    size: Option<TotalSize>,
+}
 
 async fn status(context: &Context) -> Result<(), Failure> {
     let topic = context.required("t")?;
-    let stats = context.admin()?.topic_stats_via(topic, context.get("c").unwrap_or(topic)).await?;
+    let admin = context.admin()?;
+    let stats = admin.topic_stats_via(topic, context.get("c").unwrap_or(topic)).await?;
+    let mut size = None;
+    if context.is_json() {
+        let responding = stats.brokers.successes().map(|(broker, ())| (broker.name.as_str(), broker.address.as_str()));
+        let reports = admin.topic_sizes_at(responding.collect(), Some(topic)).await;
+        size = reports.total(topic, stats.brokers.iter().map(|(broker, _)| broker.name.as_str()));
+    }
+    let stats = stats.map(|stats| TopicStatus { stats, size });
     context.emit_partial(
         &stats,
-        |out, stats| {
+        |out, TopicStatus { stats, .. }| {
             let mut rows: Vec<_> = stats.queues.iter().chain(&stats.logical_queues).collect();
             rows.sort_by_key(|row| &row.queue);
             outln!(
@@ -36,6 +55,6 @@ async fn status(context: &Context) -> Result<(), Failure> {
                 outln!(out, "{broker:<32}  {id:<4}  {min:<20}  {max:<20}    {updated}");
             }
         },
-        |out, stats| outln!(out, "\nTopic Put TPS: {}", java::double(stats.put_rate)),
+        |out, status| outln!(out, "\nTopic Put TPS: {}", java::double(status.stats.put_rate)),
     )
 }

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use admin::diagnosis::units;
 use admin::history::Series;
 use admin::messages::{Order, PendingKind, Search};
 use admin::snapshot::{Count, GroupState, QueueState, Snapshot};
+use admin::topic_sizes::TotalSize;
 use admin::topics::{QueueStats, TopicStats};
 use admin::{Error, Partial, time};
 use maud::{Markup, html};
@@ -28,6 +30,8 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         admin.count_pending(topic, PendingKind::Open)
     );
     let (sample, stats) = (sample?, stats?);
+    let sizes = admin.topic_sizes(&sample.snapshot, Some(topic)).await;
+    let size = sample.snapshot.topic(topic).and_then(|state| sizes.total_of(state, &sample.snapshot));
     let tabs = Tabs::new(request, Url::topic(topic), TABS);
     let is_tailing = tabs.selected == "messages" && request.get("tail").is_some();
     let content = match tabs.selected {
@@ -47,6 +51,7 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         }
         div.stats {
             (figures(&sample, topic, &stats, &oldest))
+            (size_figure(size.as_ref()))
             (pending_figure("Scheduled", PendingKind::Scheduled, scheduled))
             (pending_figure("Open transactions", PendingKind::Open, open))
         }
@@ -115,6 +120,14 @@ fn figures(sample: &Sample, topic: &str, stats: &Partial<TopicStats>, oldest: &R
         (ui::stat("Retained time span", span, since))
         (ui::stat("Queue skew", ui::or_unknown(skew), "largest queue over the average"))
     }
+}
+
+fn size_figure(size: Option<&TotalSize>) -> Markup {
+    let brokers = size.into_iter().flat_map(|size| size.brokers.values());
+    let fullest = brokers.filter_map(|part| Some(part.bytes as f64 / part.quota_bytes? as f64)).reduce(f64::max);
+    let growth = size.map(|size| format!("grows by {}", size.describe_growth()));
+    let notes = growth.into_iter().chain(fullest.map(|share| format!("{} of its quota", units::percent(share))));
+    ui::stat("Size", ui::or_unknown(size.map(TotalSize::describe_bytes)), Vec::from_iter(notes).join(", "))
 }
 
 async fn newest_messages(request: &Request, topic: &str, is_tailing: bool) -> Result<Markup, Failure> {

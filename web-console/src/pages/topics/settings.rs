@@ -38,7 +38,7 @@ pub(super) async fn create_form(request: &Request) -> Result<Response, Failure> 
             ))
             (form::field(
                 "Retention in hours",
-                "Optional; not on Java brokers",
+                "Optional; longer than the broker's only with tiered storage",
                 html! { input type="number" name="retention" min="1"; },
             ))
         }
@@ -114,7 +114,7 @@ pub(super) async fn tab(request: &Request, topic: &str) -> Result<Markup, Failur
             }
             (form::field(
                 "Attributes",
-                "One name=value per line, such as message.type=FIFO or retention.hours=12",
+                "One name=value per line, such as message.type=FIFO, quota.bytes=1000000000 or produce.rate=500",
                 attributes,
             ))
             div.buttons { (form::submit("Preview changes")) }

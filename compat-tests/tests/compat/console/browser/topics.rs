@@ -33,7 +33,21 @@ pub(super) fn create_and_edit(window: &Window, cluster: &Cluster) {
     }
 }
 
+/// The topic `refunds` has messages, and gets a quota.
+fn size_and_quota(window: &Window, cluster: &Cluster) {
+    window.visit("/topic?name=refunds&tab=settings");
+    window.submit("/topic/edit", &[("attributes", "quota.bytes=1000000000")]);
+    window.confirm();
+    let config = block_on(cluster.admin.topic_config(&cluster.brokers[0].address(), "refunds")).unwrap();
+    assert_eq!(config.attributes["quota.bytes"], "1000000000");
+    window.visit("/topic?name=refunds&tab=queues");
+    window.assert_text(".stats", "0% of its quota");
+    window.visit("/topics");
+    window.assert_text("tbody", "B/s");
+}
+
 pub(super) fn delete_and_recreate(window: &Window, cluster: &Cluster) {
+    size_and_quota(window, cluster);
     let exists = || block_on(cluster.admin.route("refunds")).is_ok();
     window.visit("/topic?name=refunds");
     window.follow("a.stored");

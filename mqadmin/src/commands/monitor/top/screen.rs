@@ -1,20 +1,17 @@
 //! What the interactive `top` shows, and what its keys do. It does no I/O.
 
-use std::sync::Arc;
-
 use admin::diagnosis::{Finding, Severity, Subject};
-use admin::snapshot::Snapshot;
 use admin::text::one_line;
 use crossterm::event::KeyCode;
 
-use super::Update;
 use super::table::{Table, View, status_line};
+use super::{ClusterSample, Update};
 
 /// The lines for the finding of the selected row.
 const DETAIL_LINES: usize = 7;
 
 pub(super) struct Screen {
-    snapshot: Option<Arc<Snapshot>>,
+    sample: Option<ClusterSample>,
     status: String,
     /// The worst problem that is not that of a group.
     alert: Option<Finding>,
@@ -40,7 +37,7 @@ impl Screen {
         let (table, status) = (Table { view, rows: Vec::new() }, "connecting".to_owned());
         let sort_column = view.sort_column();
         Screen {
-            snapshot: None,
+            sample: None,
             status,
             alert: None,
             table,
@@ -52,10 +49,10 @@ impl Screen {
         }
     }
 
-    pub(super) fn update(&mut self, snapshot: Arc<Snapshot>) {
+    pub(super) fn update(&mut self, sample: ClusterSample) {
         // The selection follows its row, unless it is at the top.
         let selected = self.table.rows.get(self.selected).filter(|_| self.selected > 0).map(|row| row.key.clone());
-        self.snapshot = Some(snapshot);
+        self.sample = Some(sample);
         self.rebuild(self.table.view);
         self.selected = self.table.rows.iter().position(|row| Some(&row.key) == selected.as_ref()).unwrap_or(0);
     }
@@ -129,8 +126,8 @@ impl Screen {
 
     fn rebuild(&mut self, view: View) {
         self.table.view = view;
-        let Some(snapshot) = &self.snapshot else { return };
-        let update = Update::new(snapshot);
+        let Some(sample) = &self.sample else { return };
+        let update = Update::new(sample);
         (self.status, self.table) = (status_line(&update), Table::new(view, &update));
         self.table.sort(self.sort_column, self.is_reversed);
         self.alert = update.findings.into_iter().find(|finding| !matches!(finding.subject, Subject::Group { .. }));
@@ -163,19 +160,20 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
 mod tests {
     use std::time::Duration;
 
-    use admin::snapshot::{Count, GroupState};
+    use admin::snapshot::{Count, GroupState, Snapshot};
     use proptest::prelude::*;
 
     use super::*;
 
-    fn snapshot(lags: &[u64]) -> Arc<Snapshot> {
+    fn snapshot(lags: &[u64]) -> ClusterSample {
         let group = |(index, lag): (usize, &u64)| GroupState {
             name: format!("g{index}\x1b[2J\n"),
             lag_time: Some(Duration::from_secs(*lag)),
             dead_letters: Count::Exact(*lag),
             ..GroupState::default()
         };
-        Arc::new(Snapshot { groups: lags.iter().enumerate().map(group).collect(), ..Snapshot::default() })
+        let snapshot = Snapshot { groups: lags.iter().enumerate().map(group).collect(), ..Snapshot::default() };
+        ClusterSample { snapshot: snapshot.into(), ..ClusterSample::default() }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use admin::diagnosis::{Finding, Severity, Subject};
 use admin::snapshot::{BrokerState, Count, GroupState, Mode, TopicKind, TopicState};
 use admin::text::one_line;
 use admin::time;
+use admin::topic_sizes::TotalSize;
 
 use super::Update;
 use crate::commands::monitor::or_unknown;
@@ -37,7 +38,7 @@ impl View {
     pub(super) fn columns(self) -> &'static [&'static str] {
         match self {
             View::Groups => &["GROUP", "LAG", "AGE", "IN", "OUT", "MEMBERS", "DIAGNOSIS", "MODE", "RETRIES", "DEAD"],
-            View::Topics => &["TOPIC", "IN", "MESSAGES", "QUEUES"],
+            View::Topics => &["TOPIC", "IN", "MESSAGES", "QUEUES", "BYTES", "GROWTH"],
             View::Brokers => &["BROKER", "ADDRESS", "ROLE", "IN", "OUT", "DISK", "DIAGNOSIS", "FREE"],
         }
     }
@@ -84,7 +85,10 @@ impl Table {
         let (snapshot, finding) = (update.snapshot, |key: &str| findings.get(key).copied());
         let rows = match view {
             View::Groups => snapshot.groups.iter().map(|it| group(it, finding(&it.name))).collect(),
-            View::Topics => snapshot.topics.iter().filter(|it| it.kind == TopicKind::Application).map(topic).collect(),
+            View::Topics => {
+                let topics = snapshot.topics.iter().filter(|it| it.kind == TopicKind::Application);
+                topics.map(|it| topic(it, update.topic_sizes.get(it.name.as_str()))).collect()
+            }
             View::Brokers => snapshot.brokers.iter().map(|it| broker(it, finding(&it.address))).collect(),
         };
         let mut table = Table { view, rows };
@@ -116,7 +120,7 @@ impl Table {
 
 /// The time, the size and the throughput of the cluster, and the number of problems.
 pub(super) fn status_line(update: &Update<'_>) -> String {
-    let Update { snapshot, findings } = update;
+    let Update { snapshot, findings, .. } = update;
     let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count() as u64;
     let responding = snapshot.brokers.iter().filter(|broker| broker.unreachable.is_none()).count();
     format!(
@@ -150,10 +154,17 @@ fn group(group: &GroupState, finding: Option<&Finding>) -> Row {
     Row { key: group.name.clone(), cells, finding: finding.cloned() }
 }
 
-fn topic(topic: &TopicState) -> Row {
+fn topic(topic: &TopicState, size: Option<&TotalSize>) -> Row {
     let queues = (!topic.brokers.is_empty()).then(|| topic.queues());
     let queues = Cell::number(queues.map(|queues| queues as f64), or_unknown(queues, number));
-    let cells = vec![Cell::text(&topic.name), Cell::rate(topic.input_rate), Cell::count(topic.messages), queues];
+    let cells = vec![
+        Cell::text(&topic.name),
+        Cell::rate(topic.input_rate),
+        Cell::count(topic.messages),
+        queues,
+        Cell::number(size.map(|size| size.bytes as f64), or_unknown(size, TotalSize::describe_bytes)),
+        Cell::number(size.map(|size| size.bytes_per_second as f64), or_unknown(size, TotalSize::describe_growth)),
+    ];
     Row { key: topic.name.clone(), cells, finding: None }
 }
 

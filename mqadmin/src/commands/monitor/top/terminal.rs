@@ -13,6 +13,7 @@ use futures_util::{StreamExt, stream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use super::ClusterSample;
 use super::screen::{Screen, Style};
 use super::table::View;
 use crate::Failure;
@@ -25,7 +26,7 @@ pub(super) async fn run(sampler: Sampler, view: View, interval: Duration) -> Res
     let mut events = events();
     let mut snapshots = pin!(stream::unfold((sampler, Duration::ZERO), |(mut sampler, delay)| async move {
         tokio::time::sleep(delay).await;
-        Some((sampler.sample().await, (sampler, interval)))
+        Some((ClusterSample::take(&mut sampler).await, (sampler, interval)))
     }));
     let mut screen = Screen::new(view);
     loop {

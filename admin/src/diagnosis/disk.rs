@@ -1,0 +1,141 @@
+//! The findings about what fills a master's disk, and about the messages that retention deletes too early.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use remoting::attributes::QUOTA_BYTES;
+use remoting::body::backlog::{Backlog, Undelivered};
+use remoting::body::topic_sizes::{DiskForecast, TopicSize};
+
+use super::units::{bytes, counted, duration};
+use super::{Cause, Finding, Severity, Subject};
+use crate::audit::Audit;
+use crate::snapshot::{Snapshot, TopicKind};
+use crate::topics::DEAD_LETTER_PREFIX;
+use crate::{Broker, CommandLine};
+
+/// An early deletion explains the losses that are noticed within this time after it.
+const EARLY_DELETION_PERIOD: Duration = Duration::from_secs(24 * 3600);
+const EARLY_DELETION_ADVICE: &str = "The disk usage forced the broker to delete them early, so a longer retention time does not help. \
+    Limit the topic that fills the disk, or add disk space. With cleanFileForciblyEnable=false, a broker rejects sends \
+    instead. See docs/runbooks.md#the-disk-fills.";
+
+pub(super) fn findings(broker: &Broker, backlog: &Backlog, snapshot: &Snapshot) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(backlog.disk_forecast.as_ref().map(|it| disk_filling(broker, it)));
+    for finding in &mut findings {
+        name_largest_topics(finding, broker, &backlog.largest_topics, snapshot);
+    }
+    findings.extend(backlog.topics_at_quota.iter().map(|rejections| topic_at_quota(broker, rejections)));
+    findings
+}
+
+/// Adds what only a broker's backlog shows to a finding of the snapshot, or to one about expired messages.
+pub(super) fn explain(finding: &mut Finding, audit: &Audit, snapshot: &Snapshot) {
+    match (finding.cause, &finding.subject) {
+        (Cause::DiskNearlyFull, Subject::Broker { name, .. }) => {
+            // A replica has the topics of its master.
+            if let Some((master, backlog)) = audit.backlogs.iter().find(|(master, _)| master.name == *name) {
+                name_largest_topics(finding, master, &backlog.largest_topics, snapshot);
+            }
+        }
+        (Cause::OffsetPastRetention, Subject::Group { name }) => {
+            let mut losses =
+                snapshot.group(name).into_iter().flat_map(|it| it.queues()).filter(|(_, queue)| queue.expired > 0);
+            let deleted_early =
+                |name: &str| audit.backlogs.iter().any(|(it, backlog)| it.name == name && has_deleted_early(backlog));
+            if losses.any(|(_, queue)| deleted_early(&queue.broker)) {
+                finding.advice = format!("{EARLY_DELETION_ADVICE} {}", super::group::CLEAR_EXPIRED_OFFSETS);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Completes the finding about messages that no consumer offset shows.
+pub(super) fn explain_loss(mut finding: Finding, lost: &Undelivered, backlog: &Backlog) -> Finding {
+    if has_deleted_early(backlog) {
+        return finding.advice(EARLY_DELETION_ADVICE);
+    }
+    if !lost.topic.starts_with(DEAD_LETTER_PREFIX) {
+        return finding.advice("Raise the retention time, or make the group faster.");
+    }
+    // Many applications let their dead letters expire.
+    finding.severity = Severity::Info;
+    finding.advice("If you need dead letters, redrive or export them within the retention time.")
+}
+
+/// Returns `5 dead letters`, or `20 unread messages of orders`.
+pub(super) fn describe_loss(loss: &Undelivered) -> String {
+    match loss.topic.starts_with(DEAD_LETTER_PREFIX) {
+        true => counted(loss.messages, "pending dead letter"),
+        false => format!("{} of {}", counted(loss.messages, "unread message"), loss.topic),
+    }
+}
+
+fn has_deleted_early(backlog: &Backlog) -> bool {
+    backlog.early_deletion_age.is_some_and(|age| Duration::from_millis(age) < EARLY_DELETION_PERIOD)
+}
+
+fn about(broker: &Broker) -> Subject {
+    Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }
+}
+
+fn disk_filling(broker: &Broker, forecast: &DiskForecast) -> Finding {
+    let (usage, limit, time) =
+        (forecast.usage_percent, forecast.max_usage_percent, duration(Duration::from_millis(forecast.time)));
+    let (effect, alternative) = match forecast.rejects_sends {
+        true => ("rejects all sends", "or lower fileReservedTime."),
+        false => (
+            "deletes messages before their retention ends",
+            "or set cleanFileForciblyEnable=false to reject sends instead.",
+        ),
+    };
+    let summary = format!("Its disk is {usage}% full, and reaches {limit}% in about {time}. The broker then {effect}.");
+    let severity =
+        if forecast.rejects_sends || !forecast.endangered.is_empty() { Severity::Warning } else { Severity::Info };
+    let mut losses = Vec::from_iter(&forecast.endangered);
+    losses.sort_by_key(|loss| Reverse(loss.age));
+    let line = |loss: &Undelivered| {
+        format!("group {} would lose {}", loss.group.as_deref().unwrap_or_default(), describe_loss(loss))
+    };
+    Finding::new(Cause::DiskFilling, severity, about(broker), summary).evidence(losses.into_iter().map(line)).advice(
+        format!(
+            "Limit the topic that fills the disk, add disk space, {alternative} See docs/runbooks.md#the-disk-fills."
+        ),
+    )
+}
+
+/// Lists the topics, and adds the command that stops the fastest one at its present size.
+fn name_largest_topics(finding: &mut Finding, master: &Broker, topics: &[TopicSize], snapshot: &Snapshot) {
+    for size in topics {
+        let quota = size.quota_bytes.map(|quota| format!(" of its quota of {}", bytes(quota))).unwrap_or_default();
+        let (topic, growth) = (&size.topic, bytes(size.bytes_per_second));
+        finding.evidence.push(format!("topic {topic} has {}{quota}, and grows by {growth}/s", bytes(size.bytes)));
+    }
+    let can_be_limited =
+        |size: &&TopicSize| snapshot.topic(&size.topic).is_some_and(|it| it.kind == TopicKind::Application);
+    let fastest = topics.iter().max_by_key(|size| size.bytes_per_second).filter(|size| size.bytes_per_second > 0);
+    if let Some(size) = fastest.filter(can_be_limited) {
+        let attribute = format!("+{QUOTA_BYTES}={}", size.bytes);
+        finding.commands.insert(
+            0,
+            CommandLine::new("alterTopic")
+                .option("-c", &master.cluster)
+                .option("-t", &size.topic)
+                .option("-a", attribute),
+        );
+    }
+}
+
+fn topic_at_quota(broker: &Broker, rejections: &Undelivered) -> Finding {
+    let (topic, age) = (&rejections.topic, duration(Duration::from_millis(rejections.age)));
+    Finding::new(
+        Cause::TopicAtQuota,
+        Severity::Warning,
+        about(broker),
+        format!("It rejects sends to {topic}, which is at its {QUOTA_BYTES}."),
+    )
+    .evidence([format!("it has rejected {}, the last one {age} ago", counted(rejections.messages, "send"))])
+    .advice("Stop the producer that sends too much, or raise the quota. Only retention frees a topic's bytes.")
+    .commands([CommandLine::new("topicStatus").option("-t", topic).flag("--json")])
+}
