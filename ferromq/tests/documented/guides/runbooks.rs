@@ -15,7 +15,8 @@ struct Runbook {
 }
 
 /// They run in this order. The last one removes machine 3.
-const SECTIONS: [Runbook; 4] = [
+const SECTIONS: [Runbook; 5] = [
+    Runbook { heading: "The disk fills", prepare: flood_topic, verify: assert_quota_can_be_removed },
     Runbook { heading: "Reset a forgotten password", prepare: forget_password, verify: assert_old_password_fails },
     Runbook { heading: "Renew a certificate", prepare: keep_old_certificate, verify: assert_new_certificate },
     Runbook { heading: "Restore a backup beside production", prepare: delete_topic, verify: recover_topic },
@@ -43,6 +44,18 @@ pub(super) fn follow_all(network: &mut Network, rounds: usize) {
         (runbook.verify)(network);
         network.close_terminals();
     }
+}
+
+fn flood_topic(network: &mut Network) {
+    let script = "mqadmin updateTopic -c DefaultCluster -t clicks
+for _ in $(seq 20); do head -c 75000 /dev/urandom | base64 -w 0; echo; done > clicks.txt
+until mqadmin produce -t clicks < clicks.txt; do sleep 0.2; done";
+    network.run_ok(1, script);
+}
+
+fn assert_quota_can_be_removed(network: &mut Network) {
+    network.run_ok(1, "mqadmin alterTopic -c DefaultCluster -t clicks -a=-quota.bytes");
+    network.run_ok(1, "echo test | mqadmin produce -t clicks; mqadmin deleteTopic -c DefaultCluster -t clicks");
 }
 
 fn forget_password(network: &mut Network) {
