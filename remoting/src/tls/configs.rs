@@ -1,6 +1,9 @@
 //! Turns settings and their files into the configurations of the TLS library.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use rustls::crypto::CryptoProvider;
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
@@ -8,10 +11,11 @@ use rustls::sign::SingleCertAndKey;
 use rustls::{ALL_VERSIONS, ClientConfig, ServerConfig, SupportedProtocolVersion};
 
 use super::error::TlsError;
+use super::pem;
+use super::self_check::{self, CertificateValidity, Findings};
 use super::self_made::SelfMade;
 use super::settings::{ClientCertificate, ClientSettings, Mode, ServerSettings, Settings};
 use super::verifier::Verifier;
-use super::{pem, self_check};
 
 /// The name of HTTP/2 in a handshake.
 pub(super) const ALPN_HTTP2: &[u8] = b"h2";
@@ -25,6 +29,8 @@ pub(super) struct Configs {
     pub(super) http2_server: Option<Arc<ServerConfig>>,
     /// `None` connects without TLS.
     pub(super) client: Option<Arc<ClientConfig>>,
+    /// When the certificates of these configurations are valid, by their file.
+    pub(super) validities: BTreeMap<PathBuf, CertificateValidity>,
 }
 
 /// Values that the files do not change.
@@ -47,16 +53,17 @@ impl Base {
         Ok(Base { self_made: Arc::new(SelfMade::new(provider.clone())), provider, versions })
     }
 
-    /// Reads all files.
-    pub(super) fn read(&self, settings: &Settings) -> Result<Configs, TlsError> {
+    /// Reads all files. The caller publishes the findings if it uses the configurations.
+    pub(super) fn read(&self, settings: &Settings) -> Result<(Configs, Findings), TlsError> {
         let server = (settings.server.mode != Mode::Disabled).then(|| self.server(&settings.server)).transpose()?;
         let client = settings.client.as_ref().map(|client| self.client(client)).transpose()?;
         let http2_server = server.clone().map(|mut config| {
             config.alpn_protocols = vec![ALPN_HTTP2.to_vec()];
             Arc::new(config)
         });
-        self_check::run(settings, &self.provider);
-        Ok(Configs { server: server.map(Arc::new), http2_server, client: client.map(Arc::new) })
+        let findings = self_check::examine(settings, &self.provider, SystemTime::now())?;
+        let validities = findings.validities.clone();
+        Ok((Configs { server: server.map(Arc::new), http2_server, client: client.map(Arc::new), validities }, findings))
     }
 
     fn server(&self, settings: &ServerSettings) -> Result<ServerConfig, TlsError> {

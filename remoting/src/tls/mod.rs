@@ -30,6 +30,8 @@ use tokio::net::TcpStream;
 
 pub use error::TlsError;
 #[doc(hidden)]
+pub use reload::reload_error;
+#[doc(hidden)]
 pub use self_check::{CertificateValidity, certificate_validities};
 #[doc(hidden)]
 pub use self_check::{EXPIRY_WARNING_PERIOD, certificate_expiries};
@@ -71,8 +73,9 @@ impl Tls {
     pub fn open(settings: Settings) -> Result<Tls, TlsError> {
         let files = reload::stamps(&settings);
         let base = Base::new(&settings)?;
-        let current = Mutex::new(base.read(&settings)?);
-        Ok(Tls { settings, base, current, files, authenticates_peers: false })
+        let (configs, findings) = base.read(&settings)?;
+        findings.publish();
+        Ok(Tls { settings, base, current: Mutex::new(configs), files, authenticates_peers: false })
     }
 
     /// Makes [`Tls::accept_tunnel`] reject a server without a certificate, even if clients need none.

@@ -48,13 +48,17 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
         };
         certificates.push(der.map_err(|error| bad_line(path, error))?.into());
     }
-    for line in commented_certificates(&text) {
-        tracing::warn!("TLS: {}:{line}: this certificate is commented out and not used", path.display());
-    }
     if certificates.is_empty() {
-        return Err(TlsError::bad(path, "it holds no certificate in PEM format"));
+        let hint =
+            commented_certificates(&text).next().map(|line| format!("; the one in line {line} is commented out"));
+        return Err(TlsError::bad(path, format!("it holds no certificate in PEM format{}", hint.unwrap_or_default())));
     }
     Ok(certificates)
+}
+
+/// Returns the lines of a file on which a certificate begins that is commented out.
+pub(super) fn commented_lines(path: &Path) -> Result<Vec<usize>, TlsError> {
+    Ok(commented_certificates(&read(path)?).collect())
 }
 
 fn key(path: &Path, password: Option<&str>, provider: &CryptoProvider) -> Result<Arc<dyn SigningKey>, TlsError> {

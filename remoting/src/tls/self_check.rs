@@ -1,6 +1,7 @@
 //! Verifies a server's own certificates as a peer with the same settings would.
 //!
-//! Every finding is only a warning, because the other servers may have other settings.
+//! A finding is only a warning, because the other servers may have other settings. But a reload does not replace a
+//! certificate that is valid now with one that is not.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -71,20 +72,19 @@ enum Side {
 }
 
 #[derive(Default)]
-struct Findings {
+pub(super) struct Findings {
     warnings: Vec<String>,
-    validities: BTreeMap<PathBuf, CertificateValidity>,
+    pub(super) validities: BTreeMap<PathBuf, CertificateValidity>,
+    /// The files whose certificates are not valid now, each with the reason.
+    wrong_dates: BTreeMap<PathBuf, String>,
 }
 
-/// Logs the mistakes in the files of `settings`, and records when they expire.
-pub(super) fn run(settings: &Settings, provider: &Arc<CryptoProvider>) {
-    // A file that is replaced at this moment is checked by the reload that follows.
-    let Ok(findings) = examine(settings, provider, SystemTime::now()) else { return };
-    findings.warnings.iter().for_each(|warning| tracing::warn!("TLS: {warning}"));
-    VALIDITY_BY_FILE.lock().extend(findings.validities);
-}
-
-fn examine(settings: &Settings, provider: &Arc<CryptoProvider>, now: SystemTime) -> Result<Findings, TlsError> {
+/// Finds the mistakes in the files of `settings`, and when they expire.
+pub(super) fn examine(
+    settings: &Settings,
+    provider: &Arc<CryptoProvider>,
+    now: SystemTime,
+) -> Result<Findings, TlsError> {
     let server = Some(&settings.server).filter(|server| server.mode != Mode::Disabled);
     let client = settings.client.as_ref();
     let asking_server = server.filter(|server| server.client_certificate != ClientCertificate::None);
@@ -94,6 +94,11 @@ fn examine(settings: &Settings, provider: &Arc<CryptoProvider>, now: SystemTime)
         (Side::Client, client.and_then(|it| it.identity.as_ref()), asking_server.and_then(|it| it.trusted.as_deref())),
     ] {
         let path = identity.map(|Identity { certificate, .. }| certificate.as_path());
+        for file in path.into_iter().chain(trusted) {
+            for line in pem::commented_lines(file)? {
+                findings.warn(format!("{}:{line}: this certificate is commented out and not used", file.display()));
+            }
+        }
         let chain = path.map(pem::certificates).transpose()?.unwrap_or_default();
         let own: Vec<_> = chain.iter().filter_map(summary).collect();
         if let Some((path, leaf)) = path.zip(own.first().map(CertificateValidity::of)) {
@@ -103,6 +108,7 @@ fn examine(settings: &Settings, provider: &Arc<CryptoProvider>, now: SystemTime)
             findings.note_validity(path, limit);
             if start > now {
                 findings.warn(format!("the certificate in {} is not valid before {}", path.display(), date(start)));
+                findings.wrong_dates.insert(path.to_owned(), format!("it is not valid before {}", date(start)));
             }
             // A wrong date must not hide another mistake.
             if let Some(trusted) = trusted
@@ -123,11 +129,33 @@ fn examine(settings: &Settings, provider: &Arc<CryptoProvider>, now: SystemTime)
     {
         let verb = if end < now { "expired" } else { "expires" };
         findings.warn(format!("the certificate in {} {verb} at {}; replace the file", path.display(), date(end)));
+        if end < now {
+            findings.wrong_dates.insert(path, format!("it expired at {}", date(end)));
+        }
     }
     Ok(findings)
 }
 
 impl Findings {
+    /// Fails if the examined files would replace a certificate of `in_use` that is valid now with one that is not.
+    pub(super) fn check_replacement(
+        &self,
+        in_use: &BTreeMap<PathBuf, CertificateValidity>,
+        now: SystemTime,
+    ) -> Result<(), TlsError> {
+        let is_valid = |path: &Path| in_use.get(path).is_some_and(|old| (old.start..=old.end).contains(&now));
+        let wrong = self.wrong_dates.iter().find(|(path, _)| is_valid(path));
+        wrong.map_or(Ok(()), |(path, reason)| Err(TlsError::bad(path, reason)))
+    }
+
+    /// Logs the mistakes, and records when the certificates expire.
+    pub(super) fn publish(self) {
+        for warning in &self.warnings {
+            tracing::warn!("TLS: {warning}");
+        }
+        VALIDITY_BY_FILE.lock().extend(self.validities);
+    }
+
     fn warn(&mut self, warning: String) {
         if !self.warnings.contains(&warning) {
             self.warnings.push(warning);
