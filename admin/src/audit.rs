@@ -3,21 +3,20 @@
 mod agreement;
 mod routes;
 mod sharing;
+mod tls;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::setup::addresses;
 use futures_util::future::join_all;
 use remoting::body::backlog::{Backlog, Part};
-use remoting::body::diagnostics::{
-    CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY, CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY,
-};
+use remoting::body::diagnostics::{CONFLICTS_ENTRY, PANICKED_JOBS_ENTRY};
 use remoting::body::shadow::SHADOW_STATUS_ENTRY;
 use remoting::header::UPTIME_MILLIS;
 use remoting::{Command, RequestCode};
 
 pub use self::agreement::Disagreement;
 pub(crate) use self::routes::Routes;
+pub(crate) use self::tls::TlsAudit;
 use crate::backlog::elsewhere;
 use crate::drain::DrainStatus;
 use crate::metadata::Metadata;
@@ -46,10 +45,7 @@ pub struct Audit {
     pub(crate) missing_topics: BTreeMap<String, BTreeSet<String>>,
     /// The background jobs that have panicked, separated by commas, by the address of their name server.
     pub(crate) name_server_panics: BTreeMap<String, String>,
-    /// The certificate that needs a renewal first, by the address of its name server.
-    pub(crate) name_server_certificates: BTreeMap<String, String>,
-    /// The certificate that needs a renewal first, by the address of its controller.
-    pub(crate) controller_certificates: BTreeMap<String, String>,
+    pub(crate) tls: TlsAudit,
     /// A sentence about each pair of brokers that claim one name and id.
     pub(crate) conflicts: BTreeSet<String>,
     /// The lagging groups whose members could share their queues.
@@ -124,22 +120,8 @@ impl Admin {
                 audit.conflicts.insert(sentence.to_owned());
             }
         }
-        let name_servers = snapshot.name_servers.iter().filter(|server| server.error.is_none());
-        audit.name_server_certificates = self.certificates(name_servers.map(|it| it.address.as_str()).collect()).await;
-        // A broker names its controllers only if it has a certificate, so other clusters never wait for one here.
-        let controllers = snapshot.brokers.iter().map(|broker| broker.runtime_entry(TLS_CONTROLLERS_ENTRY));
-        audit.controller_certificates = self.certificates(controllers.flat_map(addresses).collect()).await;
+        audit.tls = self.audit_tls(snapshot).await;
         audit
-    }
-
-    async fn certificates(&self, servers: BTreeSet<&str>) -> BTreeMap<String, String> {
-        let ask = |address: String| async move {
-            let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(PEER_CHECK_ENTRY, true);
-            let response = self.call(&address, request).await.ok()?;
-            let entry = response.get(CERTIFICATE_VALIDITY_ENTRY).or(response.get(CERTIFICATE_EXPIRY_ENTRY))?;
-            Some((address, entry.to_owned()))
-        };
-        join_all(servers.into_iter().map(str::to_owned).map(ask)).await.into_iter().flatten().collect()
     }
 
     async fn audit_records(

@@ -31,6 +31,7 @@ pub fn diagnose(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
     let mut groups: Vec<_> = snapshot.groups.iter().collect();
     groups.sort_by_key(|group| Reverse(group.lag_time));
     let mut findings = cluster::findings(snapshot, thresholds);
+    findings.extend(snapshot.brokers.iter().filter_map(certificates::failed_reload_of_broker));
     findings.extend(groups.into_iter().flat_map(|group| sorted(group::findings(group, Some(snapshot), thresholds))));
     findings.sort_by_key(|finding| Reverse(finding.severity));
     findings
@@ -345,6 +346,8 @@ causes! {
     DiskFilling = "disk-filling", "Disk filling";
     /// A broker rejects sends to a topic because of its `quota.bytes`.
     TopicAtQuota = "topic-at-quota", "Topic at its quota";
+    /// A server keeps its old certificates, because it cannot use its changed TLS files.
+    InvalidTlsFile = "invalid-tls-file", "Invalid TLS file";
 }
 
 impl Serialize for Cause {

@@ -17,6 +17,8 @@ pub mod shutdown;
 mod signals;
 mod threads;
 pub mod tls;
+#[doc(hidden)]
+pub mod tls_reports;
 
 use std::error::Error;
 use std::ffi::OsString;

@@ -1,12 +1,18 @@
 //! The addresses and certificates that a name server or a controller requires for a request.
 
 use std::collections::HashMap;
+use std::time::Instant;
 
 use config::{Addresses, ProtectionConfig};
-use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY, PEER_CHECK_ENTRY};
+use remoting::body::diagnostics::{
+    CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY, PEER_CHECK_ENTRY, REPORTED_TLS_ERRORS_ENTRY,
+    TLS_RELOAD_ERROR_ENTRY,
+};
 use remoting::server::{ConnHandle, Outcome, Router};
 use remoting::tls::Tls;
 use remoting::{Reply, RequestCode, ResponseCode};
+
+use crate::tls_reports::{REPORTER_FIELD, TlsReports};
 
 /// These requests only read, so that monitoring needs no certificate.
 const LISTINGS: [RequestCode; 9] = [
@@ -53,13 +59,19 @@ pub fn restrict_peers(
     let senders: HashMap<i32, Sender> = senders.into_iter().map(|(code, sender)| (code.0, sender)).collect();
     let check = peer_check(tls, &[&protection.ha_addresses, &protection.admin_addresses]);
     let (protection, needs_certificate) = (protection.clone(), tls.is_some_and(Tls::authenticates_peers));
+    let reports = TlsReports::default();
     router.set_gate(move |conn, request| {
         let code = RequestCode(request.code);
         if code == RequestCode::GET_BROKER_CLUSTER_INFO && request.fields.get(PEER_CHECK_ENTRY).is_some() {
-            let expiry = crate::tls::next_certificate_expiry().unwrap_or_default();
-            let validity = crate::tls::most_urgent_certificate().unwrap_or_default();
-            let reply = Reply::ok().field(PEER_CHECK_ENTRY, check).field(CERTIFICATE_EXPIRY_ENTRY, expiry);
-            return Some(reply.field(CERTIFICATE_VALIDITY_ENTRY, validity).into());
+            let address = conn.peer().ip();
+            if let Some(reporter) = request.fields.get(REPORTER_FIELD)
+                && let Some(error) = request.fields.get(TLS_RELOAD_ERROR_ENTRY)
+                && (!needs_certificate || conn.has_certificate())
+                && (protection.ha_addresses.allow(address) || protection.takes_administrators(address))
+            {
+                reports.record(address, &reporter.to_cow(), &error.to_cow(), Instant::now());
+            }
+            return Some(tls_status(&reports).field(PEER_CHECK_ENTRY, check).into());
         }
         let sender = *senders.get(&code.0)?;
         if needs_certificate && sender != Sender::Anybody && !LISTINGS.contains(&code) && !conn.has_certificate() {
@@ -71,6 +83,19 @@ pub fn restrict_peers(
         }
         refuse(&protection, sender, conn, code)
     });
+}
+
+fn tls_status(reports: &TlsReports) -> Reply {
+    let mut reply = Reply::ok()
+        .field(CERTIFICATE_EXPIRY_ENTRY, crate::tls::next_certificate_expiry().unwrap_or_default())
+        .field(CERTIFICATE_VALIDITY_ENTRY, crate::tls::most_urgent_certificate().unwrap_or_default());
+    if let Some(error) = remoting::tls::reload_error() {
+        reply = reply.field(TLS_RELOAD_ERROR_ENTRY, error);
+    }
+    if let Some(lines) = reports.lines(Instant::now()) {
+        reply = reply.field(REPORTED_TLS_ERRORS_ENTRY, lines);
+    }
+    reply
 }
 
 /// Returns the value of [`PEER_CHECK_ENTRY`] for a port to which these allowlists apply.

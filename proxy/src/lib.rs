@@ -30,7 +30,8 @@ use config::ProxySetup;
 use grpc::remote::{Options, Remote};
 use grpc::{Rpc, Service};
 use program::metrics::Export;
-use remoting::client::ClientOptions;
+use program::tls_reports::report_reload_errors;
+use remoting::client::{Client, ClientOptions};
 use remoting::server::{Router, Server, ServerOptions};
 use workers::Tasks;
 
@@ -78,9 +79,11 @@ pub fn start(setup: &ProxySetup) -> Result<Running, StartError> {
     let tasks = Tasks::default();
     let stop = tasks.stop_token();
     let (name_servers, lookup) = name_servers::of(setup);
+    let name_servers = Arc::new(name_servers);
     let client = || ClientOptions { tls: Some(inputs.tls.clone()), ..ClientOptions::default() };
+    let (report_client, report_targets) = (Client::with(client()), name_servers.clone());
     let options = Options {
-        name_servers,
+        name_servers: Box::new(move || name_servers()),
         name_server_client: client(),
         broker_client: ClientOptions { sign: inputs.signer.map(users::sign_with), ..client() },
         needs_grpc_ports: false,
@@ -122,6 +125,8 @@ pub fn start(setup: &ProxySetup) -> Result<Running, StartError> {
     tasks.spawn_until_stop("name-server-lookup", lookup);
     tasks.spawn_until_stop("broker-list", watch_brokers(remote));
     tasks.spawn("tls-reload", inputs.tls.watch(stop.clone()));
+    let reports = report_reload_errors("mqproxy", running.grpc.port(), report_client, move || report_targets());
+    tasks.spawn_until_stop("tls-reports", reports);
     tasks.spawn("grpc-sessions", service.run(stop.clone()));
     tasks.spawn("listener", grpc.run(stop.clone()));
     tasks.spawn("listener", remoting.run(stop));

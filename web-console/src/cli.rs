@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use config::{BrokerSetup, ConsoleConfig};
+use program::tls_reports::report_reload_errors;
 use program::{Lines, Program, Signals};
+use remoting::client::{Client, ClientOptions};
 use structopt::StructOpt;
 
 use crate::{Console, DEFAULT_PORT, Settings};
@@ -52,9 +54,14 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     let settings = settings(&flags)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let mut signals = Signals::listen()?;
+        let client = Client::with(ClientOptions { tls: settings.tls.clone(), ..ClientOptions::default() });
+        let (port, name_servers) = (settings.address.port(), settings.name_servers.clone());
         let console = Console::start(settings)?;
         output.print(console.announcement());
-        signals.next().await;
+        tokio::select! {
+            () = signals.next() => {}
+            () = report_reload_errors("mqconsole", port, client, || name_servers.clone()) => {}
+        }
         Ok(())
     })
 }

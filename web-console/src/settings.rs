@@ -62,7 +62,7 @@ pub struct Settings {
     /// For browsers, for servers, or for both.
     pub(crate) tls: Option<Arc<Tls>>,
     serves_https: bool,
-    name_servers: Vec<String>,
+    pub(crate) name_servers: Vec<String>,
 }
 
 impl Settings {

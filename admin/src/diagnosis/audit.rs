@@ -6,7 +6,6 @@ use std::time::Duration;
 use remoting::attributes::{CONSUME_MODE, SHARED};
 use remoting::body::backlog::{Backlog, Blocked, Obstacle, Undelivered};
 
-use super::certificates::expiry;
 use super::cluster::{self, panicked_jobs};
 use super::listeners::unreachable_group;
 use super::units::{counted, duration};
@@ -52,14 +51,7 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     for (address, jobs) in &audit.name_server_panics {
         findings.push(panicked_jobs(Subject::NameServer { address: address.clone() }, jobs));
     }
-    for (address, entry) in &audit.name_server_certificates {
-        let subject = Subject::NameServer { address: address.clone() };
-        findings.extend(expiry(subject, "Its certificate", entry, snapshot.timestamp));
-    }
-    for (address, entry) in &audit.controller_certificates {
-        let certificate = format!("On the controller {address}, the certificate");
-        findings.extend(expiry(Subject::Cluster, &certificate, entry, snapshot.timestamp));
-    }
+    findings.extend(super::certificates::of_other_servers(&audit.tls, snapshot.timestamp));
     findings
 }
 

@@ -1,11 +1,12 @@
-//! Finds servers whose certificate or CA expires soon.
+//! Finds servers whose certificate or CA expires soon, and servers that cannot use their changed TLS files.
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY};
+use remoting::body::diagnostics::{CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY, TLS_RELOAD_ERROR_ENTRY};
 use remoting::tls::CertificateValidity;
 
 use super::{Cause, Finding, Severity, Subject};
+use crate::audit::TlsAudit;
 use crate::snapshot::BrokerState;
 use crate::time;
 
@@ -15,9 +16,41 @@ pub(super) fn of_broker(broker: &BrokerState, now: i64) -> Option<Finding> {
     expiry(subject, "Its certificate", entry, now)
 }
 
+pub(super) fn failed_reload_of_broker(broker: &BrokerState) -> Option<Finding> {
+    let subject = Subject::Broker { name: broker.name.clone(), address: broker.address.clone() };
+    Some(failed_reload(subject, "It", broker.runtime_entry(TLS_RELOAD_ERROR_ENTRY)?))
+}
+
+pub(super) fn of_other_servers(audit: &TlsAudit, now: i64) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (address, status) in &audit.name_servers {
+        let subject = || Subject::NameServer { address: address.clone() };
+        findings.extend(status.validity.as_ref().and_then(|entry| expiry(subject(), "Its certificate", entry, now)));
+        findings.extend(status.reload_error.as_ref().map(|error| failed_reload(subject(), "It", error)));
+    }
+    for (address, status) in &audit.controllers {
+        let (server, certificate) =
+            (format!("The controller {address}"), format!("On the controller {address}, the certificate"));
+        findings.extend(status.validity.as_ref().and_then(|entry| expiry(Subject::Cluster, &certificate, entry, now)));
+        findings.extend(status.reload_error.as_ref().map(|error| failed_reload(Subject::Cluster, &server, error)));
+    }
+    for ((program, address), error) in &audit.reported_errors {
+        findings.push(failed_reload(Subject::Cluster, &format!("The {program} at {address}"), error));
+    }
+    findings
+}
+
+/// `server` begins the sentence of the finding.
+fn failed_reload(subject: Subject, server: &str, error: &str) -> Finding {
+    let summary = format!("{server} cannot use its changed TLS files, and keeps the old ones until it stops.");
+    Finding::new(Cause::InvalidTlsFile, Severity::Warning, subject, summary)
+        .evidence([error.to_owned()])
+        .advice("Repair the file or its permissions before the server restarts. The server then loads it by itself.")
+}
+
 /// `entry` is the value of [`CERTIFICATE_VALIDITY_ENTRY`], or else of [`CERTIFICATE_EXPIRY_ENTRY`]. `certificate` begins
 /// the sentence of the finding.
-pub(super) fn expiry(subject: Subject, certificate: &str, entry: &str, now: i64) -> Option<Finding> {
+fn expiry(subject: Subject, certificate: &str, entry: &str, now: i64) -> Option<Finding> {
     let (seconds, file) = entry.split_once(' ')?;
     let (start, end) = seconds.split_once("..").map_or((None, seconds), |(start, end)| (Some(start), end));
     let millis = |seconds: &str| seconds.parse::<i64>().ok().map(|seconds| seconds.saturating_mul(1000));

@@ -1,11 +1,13 @@
-//! `tls.directory`, and the warnings about a certificate that expires.
+//! `tls.directory`, and the warnings about a certificate that expires or cannot be loaded.
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
+use serde_json::json;
 use test_cluster::requests::create_topic;
 use test_cluster::{Cluster, Fault};
-use test_support::binary;
+use test_support::{LoggedProcess, binary};
 
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
 
@@ -75,4 +77,86 @@ async fn one_key_secures_the_servers_and_each_one_reports_its_expiry() {
     for part in ["tls.crt: its extendedKeyUsage lacks clientAuth", "-Dtls.server.mode=permissive", "check passed"] {
         assert!(report.contains(part), "{part} in {report}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn doctor_names_each_server_that_cannot_use_its_changed_files() {
+    let dir = tempfile::tempdir().unwrap();
+    shell(dir.path(), &format!("openssl req -x509 {NEW_KEY} -days 400 -subj /CN=ca -keyout ca.key -out ca.crt"));
+    issue(dir.path(), 100, "serverAuth,clientAuth");
+    // The clients of this test have no TLS.
+    let keys = format!("tls.directory={}\ntls.server.mode=permissive", dir.path().display());
+    let mut cluster = Cluster::builder().controllers(1).keys(&keys).without_starting_brokers().await;
+    cluster.name_server().set_keys(&keys);
+    cluster.name_server().restart().await;
+    cluster.controller(0).set_keys(&keys);
+    cluster.controller(0).restart().await;
+    cluster.start_brokers().await;
+    let [certificate, key, ca] = ["tls.crt", "tls.key", "ca.crt"].map(|name| dir.path().join(name));
+    let proxy_keys = json!({
+        "tlsTestModeEnable": false, "tlsCertPath": certificate, "tlsKeyPath": key, "tls.enable": true,
+        "tls.client.certPath": certificate, "tls.client.keyPath": key, "tls.client.trustCertPath": ca,
+        "tls.client.authServer": true,
+    });
+    let proxy = cluster.start_proxy(proxy_keys).await;
+    std::fs::write(dir.path().join("console.conf"), &keys).unwrap();
+    let mut command = Command::new(binary("mqconsole"));
+    command
+        .args(["--port", "0", "-n", &cluster.name_server_addr().to_string(), "-c"])
+        .arg(dir.path().join("console.conf"));
+    let console = LoggedProcess::start("mqconsole", command, &dir.path().join("console.log"));
+    cluster.wait("the console", async || console.log().contains("The web console is at").then_some(())).await;
+    let mqadmin = cluster.mqadmin();
+    mqadmin.ok("doctor --quick --wait 60s").await;
+
+    shell(dir.path(), "cp tls.key good.key; cp ca.key tls.key");
+    let all_five = async || {
+        let output = mqadmin.run("doctor --quick").await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        (output.stdout.matches("does not belong to the certificate").count() == 5).then_some(output)
+    };
+    let output = cluster.wait("five findings", all_five).await;
+    assert_eq!(output.code, 3);
+    for server in [
+        format!("broker bk1 ({}): Invalid TLS file", cluster.addr(0)),
+        format!("name server {}: Invalid TLS file", cluster.name_server_addr()),
+        format!("The controller {} cannot use", cluster.controller(0).addr()),
+        format!("The mqproxy at {} cannot use", proxy.grpc_addr()),
+        "The mqconsole at 127.0.0.1:".to_owned(),
+    ] {
+        assert!(output.stdout.contains(&server), "{server} in {output:?}");
+    }
+
+    shell(dir.path(), "cp good.key tls.key");
+    mqadmin.ok("doctor --quick --wait 60s").await;
+    assert_eq!(cluster.log(0).matches("changed TLS files are not used").count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_renewed_key_is_loaded_once_the_server_may_read_it() {
+    let dir = tempfile::tempdir().unwrap();
+    shell(dir.path(), &format!("openssl req -x509 {NEW_KEY} -days 400 -subj /CN=ca -keyout ca.key -out ca.crt"));
+    issue(dir.path(), 100, "serverAuth,clientAuth");
+    // Root reads every file unless it gives up these capabilities.
+    let script = format!(
+        "#!/bin/sh\n[ $(id -u) = 0 ] && prefix='setpriv --bounding-set=-dac_override,-dac_read_search'\n\
+         exec $prefix {} \"$@\"\n",
+        binary("mqnamesrv").display()
+    );
+    std::fs::write(dir.path().join("script"), script).unwrap();
+    shell(dir.path(), "install -m 755 script mqnamesrv");
+    let mut cluster = Cluster::builder().without_starting_brokers().await;
+    let (mqadmin, name_server) = (cluster.mqadmin(), cluster.name_server());
+    name_server.set_keys(&format!("tls.directory={}\ntls.server.mode=permissive", dir.path().display()));
+    name_server.set_program(Some(&dir.path().join("mqnamesrv")));
+    name_server.restart().await;
+
+    shell(dir.path(), "cp tls.key new.key; chmod 000 new.key; mv new.key tls.key");
+    assert!(mqadmin.wait_for_finding("invalid-tls-file").await.contains("Permission denied"));
+    shell(dir.path(), "chmod 600 tls.key");
+    let is_loaded = async || (!mqadmin.run("doctor --quick").await.stdout.contains("Invalid TLS file")).then_some(());
+    cluster.wait("the reload", is_loaded).await;
+    assert_eq!(cluster.name_server().log().matches("Permission denied").count(), 1);
 }

@@ -107,6 +107,14 @@ pub const CERTIFICATE_EXPIRY_ENTRY: &str = "certificateExpiry";
 /// of 0.6.0 have only [`CERTIFICATE_EXPIRY_ENTRY`].
 #[doc(hidden)]
 pub const CERTIFICATE_VALIDITY_ENTRY: &str = "certificateValidity";
+/// The entry that says why a server does not use its changed TLS files. A name server and a controller have this field
+/// beside [`PEER_CHECK_ENTRY`].
+#[doc(hidden)]
+pub const TLS_RELOAD_ERROR_ENTRY: &str = "tlsReloadError";
+/// A name server has this field beside [`PEER_CHECK_ENTRY`] while proxies or consoles report such errors to it. Each line
+/// is `PROGRAM ADDRESS ERROR`.
+#[doc(hidden)]
+pub const REPORTED_TLS_ERRORS_ENTRY: &str = "reportedTlsErrors";
 /// The entry that exists if a part of the store is lost with the container or at a reboot. It names the file system.
 #[doc(hidden)]
 pub const EPHEMERAL_STORE_ENTRY: &str = "ephemeralStoreFileSystem";

@@ -12,7 +12,7 @@ use remoting::body::diagnostics::{
     CONFLICTS_ENTRY, CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY, CorruptionReport, EPHEMERAL_STORE_ENTRY, FENCED_ENTRY,
     INVALID_ACL_FILE_ENTRY, MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY, RETENTION_BLOCKED_ENTRY,
     SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
-    TLS_ENFORCED_ENTRY, TLS_SELF_SIGNED_ENTRY,
+    TLS_ENFORCED_ENTRY, TLS_RELOAD_ERROR_ENTRY, TLS_SELF_SIGNED_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
@@ -242,6 +242,9 @@ impl RuntimeInfo {
         table.add(PEER_CHECK_ENTRY, self.peer_check);
         table.add(TLS_ENFORCED_ENTRY, self.tls.as_deref().is_some_and(Tls::is_enforced));
         table.add(TLS_SELF_SIGNED_ENTRY, self.tls.as_deref().is_none_or(Tls::is_self_signed));
+        if let Some(error) = remoting::tls::reload_error() {
+            table.add(TLS_RELOAD_ERROR_ENTRY, error);
+        }
         if let Some(validity) = program::tls::most_urgent_certificate() {
             table.add(CERTIFICATE_VALIDITY_ENTRY, validity);
         }
