@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use remoting::body::controllers::{CONTROLLERS_ENTRY, ControllerReport, ControllerState};
 use remoting::body::elect_master::ElectMasterBody;
 use remoting::body::fastjson;
 use remoting::body::replicas_info::{BrokerReplicasInfo, ReplicasInfo};
@@ -12,6 +13,7 @@ use remoting::header::{CleanControllerBrokerData, ElectMaster, FORCE_ELECTION};
 use remoting::{Command, RequestCode};
 use serde::Serialize;
 
+use crate::snapshot::Snapshot;
 use crate::{Admin, Error, json_body, split_addresses};
 
 /// A group of controllers, as one of them sees it.
@@ -59,6 +61,28 @@ pub struct StaleReplicas<'a> {
     pub ids: Option<&'a [i64]>,
     /// Whether running replicas are included.
     pub even_if_alive: bool,
+}
+
+impl Snapshot {
+    /// Returns the controllers as the brokers report them, sorted by address.
+    #[doc(hidden)]
+    pub fn controllers(&self) -> Vec<ControllerReport> {
+        let entries = self.brokers.iter().filter_map(|broker| Some((broker, broker.runtime_entry(CONTROLLERS_ENTRY)?)));
+        let mut reports = Vec::new();
+        for (broker, entry) in entries {
+            let own: Vec<ControllerReport> = serde_json::from_str(entry).unwrap_or_default();
+            reports.extend(own.into_iter().map(|report| (&broker.cluster, report)));
+        }
+        // The addresses in a broker's configuration may be other names for those that the leader reports.
+        let is_known = |report: &ControllerReport| report.state != ControllerState::Unknown;
+        let informed: BTreeSet<_> =
+            reports.iter().filter(|(_, it)| is_known(it)).map(|(cluster, _)| *cluster).collect();
+        reports.retain(|(cluster, report)| is_known(report) || !informed.contains(cluster));
+        // The masters' reports differ in age, so a failure that one of them has counts.
+        reports.sort_by_key(|(_, it)| (it.address.clone(), !is_known(it), it.state != ControllerState::Unreachable));
+        reports.dedup_by(|(_, later), (_, earlier)| later.address == earlier.address);
+        reports.into_iter().map(|(_, report)| report).collect()
+    }
 }
 
 impl Admin {

@@ -348,6 +348,8 @@ causes! {
     TopicAtQuota = "topic-at-quota", "Topic at its quota";
     /// A server keeps its old certificates, because it cannot use its changed TLS files.
     InvalidTlsFile = "invalid-tls-file", "Invalid TLS file";
+    /// A controller does not respond to the leader of the controllers.
+    ControllerUnreachable = "controller-unreachable", "Controller unreachable";
 }
 
 impl Serialize for Cause {

@@ -21,7 +21,7 @@ pub struct Mode {
 /// for gRPC routes.
 pub const EXTRA_ENTRIES: [&str; 3] = ["brokerVersion", "getTransferedTps", "grpcPort"];
 /// FerroMQ adds these entries to GET_BROKER_RUNTIME_INFO for `mqadmin doctor`.
-const DOCTOR_ENTRIES: [&str; 10] = [
+const DOCTOR_ENTRIES: [&str; 11] = [
     "brokerName",
     "ferromqVersion",
     "ephemeralStoreFileSystem",
@@ -32,6 +32,7 @@ const DOCTOR_ENTRIES: [&str; 10] = [
     "tlsSelfSigned",
     "maxOpenFiles",
     "commitLogDiskBytes",
+    "controllers",
 ];
 
 pub(crate) fn is_extra_entry(name: &str) -> bool {

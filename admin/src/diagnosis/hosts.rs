@@ -1,7 +1,9 @@
-//! Finds brokers that still respond although the disk, the network or the clock of their host is faulty.
+//! Finds brokers that still respond although the disk, the network or the clock of their host is faulty, and
+//! controllers that do not respond.
 
 use std::time::Duration;
 
+use remoting::body::controllers::ControllerState;
 use remoting::body::diagnostics::{CONTROLLER_OUTAGE_ENTRY, FENCED_ENTRY, SLOW_REPLICAS_ENTRY};
 use remoting::header::{DISK_SLOW, DISK_STALLED};
 
@@ -18,7 +20,8 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     offsets.sort_unstable();
     let median = 0.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
     let of_broker = |broker| [slow_disk(broker), fenced(broker), slow_replicas(broker), clock_skew(broker, median)];
-    snapshot.brokers.iter().flat_map(of_broker).flatten().chain(no_quorum(snapshot)).collect()
+    let of_brokers = snapshot.brokers.iter().flat_map(of_broker).flatten();
+    of_brokers.chain(no_quorum(snapshot)).chain(unreachable_controllers(snapshot)).collect()
 }
 
 fn clock_offset(broker: &BrokerState) -> Option<i64> {
@@ -77,5 +80,18 @@ fn no_quorum(snapshot: &Snapshot) -> Option<Finding> {
         Finding::new(Cause::NoControllerQuorum, Severity::Warning, Subject::Cluster, summary)
             .evidence(outages)
             .advice("Start a majority of the controllers, and check that these brokers reach them.")
+    })
+}
+
+/// The leader of the controllers judges this, because this host may have no route to them.
+fn unreachable_controllers(snapshot: &Snapshot) -> impl Iterator<Item = Finding> + use<> {
+    let unreachable = snapshot.controllers().into_iter().filter(|it| it.state == ControllerState::Unreachable);
+    unreachable.map(|controller| {
+        let (id, address) = (controller.id.unwrap_or_default(), controller.address);
+        let summary = format!("The controller {id} at {address} does not respond to the leader of the controllers.");
+        Finding::new(Cause::ControllerUnreachable, Severity::Warning, Subject::Cluster, summary).advice(
+            "Start it, or check its disk and network: failovers end when no majority of the controllers is left. If its \
+             machine is lost, see docs/failover.md#replacing-a-controller.",
+        )
     })
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use remoting::body::controllers::{CONTROLLERS_ENTRY, ControllerReport, ControllerState};
 use remoting::header::{
     DEAD_REPLICAS, GetReplicaInfo, GetReplicaInfoResponse, HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REPLICAS,
     HANDOVER_REQUESTED,
@@ -12,6 +13,7 @@ use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode};
 
 use super::{Route, Sender, later, missing, set_of, with_unclean_election};
+use crate::consensus::Consensus;
 use crate::elections::Elections;
 
 pub(super) const ROUTE: Route = Route {
@@ -55,8 +57,27 @@ impl Handler for ReplicaInfo {
             if !dead.is_empty() {
                 reply = reply.field(DEAD_REPLICAS, dead.join(","));
             }
+            if let Some(controllers) = asker.and_then(|_| controllers(&groups)) {
+                reply = reply.field(CONTROLLERS_ENTRY, controllers);
+            }
             let is_requested = asker.is_some_and(|epoch| heartbeats.handovers.is_requested(&broker_name, epoch));
             Ok(if is_requested { reply.field(HANDOVER_REQUESTED, true) } else { reply })
         })
     }
+}
+
+/// Returns the value of [`CONTROLLERS_ENTRY`], unless this controller has just lost its leadership.
+fn controllers(groups: &Consensus) -> Option<String> {
+    let node = groups.node();
+    let (reached, mut reports) = (node.reached(), Vec::new());
+    for member in node.members() {
+        let state = match reached.iter().find(|(id, _)| *id == member.id) {
+            Some((_, true)) => ControllerState::Follower,
+            Some((_, false)) => ControllerState::Unreachable,
+            None if member.id == node.member().id => ControllerState::Leader,
+            None => return None,
+        };
+        reports.push(ControllerReport { id: Some(member.id), address: member.addr, state });
+    }
+    serde_json::to_string(&reports).ok()
 }

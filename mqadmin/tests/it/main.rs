@@ -4,6 +4,7 @@ mod alter;
 mod bench;
 mod bug_report;
 mod compare;
+mod controllers;
 mod doctor;
 mod drain;
 mod file;

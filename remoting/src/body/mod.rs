@@ -10,6 +10,8 @@ pub mod connections;
 pub mod consume_queue;
 pub mod consume_stats;
 pub mod consumer_list;
+#[doc(hidden)]
+pub mod controllers;
 pub mod data_version;
 pub mod diagnostics;
 pub mod elect_master;

@@ -58,7 +58,13 @@ fn open_port(subject: Subject, check: Option<&str>, action: &str, allowlists: &s
         Some("certificate") => return None,
         Some("none") => (Cause::OpenPort, Severity::Warning, format!("Any host can {action}.")),
         Some(_) => (Cause::OpenPort, Severity::Info, format!("Any host in {allowlists} can {action}.")),
-        None => (Cause::NotChecked, Severity::Info, format!("It is unknown who can {action}.")),
+        None => {
+            let summary = format!("It is unknown who can {action}.");
+            return Some(Finding::new(Cause::NotChecked, Severity::Info, subject, summary).advice(
+                "The server does not respond to this host, or does not report that. Check this item on its machine; see \
+                 docs/production-checklist.md.",
+            ));
+        }
     };
     Some(Finding::new(cause, severity, subject, summary).advice(format!(
         "Follow docs/secure-cluster.md: it sets peerCertificateRequired=true. Without TLS, list single hosts in {allowlists}."

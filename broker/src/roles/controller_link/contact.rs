@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use remoting::body::controllers::{ControllerReport, ControllerState};
 use store::DiskState;
 use tokio::time::Instant;
 
@@ -47,6 +48,18 @@ impl ControllerLink {
     /// Returns for how long no leader of the controllers has responded, unless a leader election can explain it.
     pub(crate) fn controller_outage(&self) -> Option<Duration> {
         Some(self.contact.lock().controllers_lost_at?.elapsed()).filter(|outage| *outage > ELECTION_TIME)
+    }
+
+    /// Returns the leader's report about the controllers as JSON. Only a master gets one, and only from FerroMQ's
+    /// controllers. Without a current report, the result lists the configured addresses.
+    pub(crate) fn controller_states(&self) -> String {
+        let is_current = !self.parts.identity.role.is_slave() && self.controller_outage().is_none();
+        let report = self.leader_report.lock().clone();
+        report.filter(|_| is_current).unwrap_or_else(|| {
+            let unknown = |address| ControllerReport { id: None, address, state: ControllerState::Unknown };
+            serde_json::to_string(&Vec::from_iter(self.controllers.listed().into_iter().map(unknown)))
+                .unwrap_or_default()
+        })
     }
 
     /// Returns the reason if this master or replica is fenced.

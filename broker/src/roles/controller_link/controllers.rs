@@ -137,7 +137,8 @@ impl Controllers {
         *self.leader.lock() = None;
     }
 
-    fn listed(&self) -> Vec<String> {
+    /// Returns the addresses in `controllerAddr`, or those that DNS gives for them.
+    pub(super) fn listed(&self) -> Vec<String> {
         let config = self.config.load();
         let resolved = self.resolved.lock();
         match config.fetch_controller_addr_by_dns_lookup && !resolved.is_empty() {

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use remoting::Command;
+use remoting::body::controllers::CONTROLLERS_ENTRY;
 use remoting::header::{DEAD_REPLICAS, HANDOVER_QUERY, HANDOVER_READY, HANDOVER_REPLICAS, HANDOVER_REQUESTED};
 
 use super::controllers::SEARCH_INTERVAL;
@@ -36,6 +37,7 @@ impl ControllerLink {
             self.handover_request.notify_one();
         }
         *self.dead_replicas.lock() = response.get(DEAD_REPLICAS).map(str::to_owned);
+        *self.leader_report.lock() = response.get(CONTROLLERS_ENTRY).map(str::to_owned);
         Ok(response)
     }
 

@@ -92,6 +92,8 @@ pub struct ControllerLink {
     handover_request: Notify,
     /// See [`ControllerLink::dead_replicas`].
     dead_replicas: parking_lot::Mutex<Option<String>>,
+    /// See [`ControllerLink::controller_states`].
+    leader_report: parking_lot::Mutex<Option<String>>,
 }
 
 /// Why a step of the registration has failed.
@@ -158,6 +160,7 @@ impl ControllerLink {
             contact: parking_lot::Mutex::default(),
             handover_request: Notify::new(),
             dead_replicas: parking_lot::Mutex::default(),
+            leader_report: parking_lot::Mutex::default(),
             parts,
         })
     }

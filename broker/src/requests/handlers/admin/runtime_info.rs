@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
+use remoting::body::controllers::CONTROLLERS_ENTRY;
 use remoting::body::diagnostics::{
     ACCESS_CONTROL_ENTRY, CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY, CLOCK_ENTRY, COMMIT_LOG_DISK_ENTRY,
     CONFLICTS_ENTRY, CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY, CorruptionReport, EPHEMERAL_STORE_ENTRY, FENCED_ENTRY,
@@ -223,6 +224,7 @@ impl RuntimeInfo {
         let Some((link, controller_mode)) = self.controllers.as_ref().zip(self.ha.controller_mode()) else { return };
         link.why_fenced().inspect(|reason| table.add(FENCED_ENTRY, reason));
         link.controller_outage().inspect(|outage| table.add(CONTROLLER_OUTAGE_ENTRY, outage.as_secs()));
+        table.add(CONTROLLERS_ENTRY, link.controller_states());
         let slow = controller_mode.slow_replicas();
         if !slow.is_empty() {
             table.add(SLOW_REPLICAS_ENTRY, slow.join(","));
