@@ -1,12 +1,10 @@
 //! How to reach a cluster, and where Java's tools find that in the environment.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::environment::{self, variable};
-use config::{TlsConfig, TlsMode};
 use remoting::tls::Tls;
 
 use crate::{Credentials, Error};
@@ -54,11 +52,9 @@ impl Settings {
     /// # Errors
     /// As there.
     pub fn from_environment_with_ca(ca_file: Option<&str>, mut warn: impl FnMut(String)) -> Result<Settings, Error> {
-        let ca_file =
-            ca_file.map(str::to_owned).or_else(|| variable("ROCKETMQ_TLS_CA").filter(|path| !path.is_empty()));
         Ok(Settings {
             credentials: credentials(&mut warn)?,
-            tls: tls(&environment::java_properties(), ca_file, &mut warn)?,
+            tls: program::tool_tls::from_environment(ca_file, &mut warn).map_err(Error::InvalidInput)?,
             ..Settings::new(&environment::namesrv_addr().unwrap_or_default())
         })
     }
@@ -82,54 +78,4 @@ fn credentials(warn: &mut impl FnMut(String)) -> Result<Option<Credentials>, Err
         warn(format!("{}; requests are not signed", config::text::describe(&file, &error)));
         None
     }))
-}
-
-/// Only the property `tls.enable` makes Java's client use TLS. The keys of a server, in the same file, are ignored.
-fn tls(
-    properties: &BTreeMap<String, String>,
-    ca_file: Option<String>,
-    warn: &mut impl FnMut(String),
-) -> Result<Option<Arc<Tls>>, Error> {
-    if ca_file.is_none() && properties.get("tls.enable").is_none_or(|value| value.eq_ignore_ascii_case("false")) {
-        if properties.contains_key("tls.enabled") {
-            warn("-Dtls.enabled has no effect; did you mean -Dtls.enable?".to_owned());
-        }
-        return Ok(None);
-    }
-    let invalid = |error: &dyn std::error::Error| Error::InvalidInput(format!("cannot set up TLS: {error}"));
-    let mut config = TlsConfig::default();
-    config.complete(properties).map_err(|error| invalid(&error))?.iter().for_each(|warning| warn(warning.to_string()));
-    if ca_file.is_some() {
-        (config.client_trust_cert_path, config.auth_server, config.test_mode_enable) = (ca_file, true, Some(false));
-    }
-    if config.client_trust_cert_path.is_some() && !config.auth_server {
-        warn("without tls.client.authServer=true, the certificates of servers are not verified".to_owned());
-    }
-    if config.test_mode_enable == Some(true) && config.auth_server {
-        warn("tls.test.mode.enable=true: the certificates of servers are not verified".to_owned());
-    }
-    let config = TlsConfig {
-        server_mode: TlsMode::Disabled,
-        server_cert_path: None,
-        server_key_path: None,
-        auth_client: false,
-        ..config
-    };
-    program::tls::open(&config, true).map(Some).map_err(|error| invalid(&error))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn tls_properties_without_the_intended_effect_are_reported() {
-        let ca = concat!(env!("CARGO_MANIFEST_DIR"), "/../remoting/tests/tls/ca.pem");
-        for (switch, expected) in [("tls.enabled", "did you mean -Dtls.enable?"), ("tls.enable", "are not verified")] {
-            let properties = [(switch, "true"), ("tls.client.trustCertPath", ca)];
-            let (properties, mut warnings) = (properties.map(|(key, value)| (key.into(), value.into())), String::new());
-            tls(&properties.into(), None, &mut |warning| warnings += &warning).unwrap();
-            assert!(warnings.contains(expected), "{warnings}");
-        }
-    }
 }

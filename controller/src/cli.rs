@@ -10,16 +10,17 @@ use config::replace::FileAccess;
 use config::{ControllerSetup, LoadError};
 use program::{Lines, Program, Signals};
 use remoting::SerializeType;
-use remoting::client::{Client, ClientOptions};
+use remoting::client::{Client, ClientError, ClientOptions};
 use structopt::StructOpt;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::Admin;
+use crate::admin::{Admin, AdminError};
 use crate::groups::Group;
 
 /// The FerroMQ controller: elects the master of each replica group, for automatic failover.
 ///
 /// Without a subcommand it starts a controller. Subcommands read only the TLS settings from the configuration file.
+/// Without a file they use ROCKETMQ_TLS_CA and JAVA_OPT_EXT, as mqadmin does.
 #[derive(StructOpt)]
 #[structopt(name = "mqcontroller")]
 struct Flags {
@@ -119,15 +120,29 @@ fn run(flags: Flags, output: &Lines) -> Result<(), Box<dyn Error>> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     match flags.command {
         None => workers::serve_until_exit(runtime, serve(setup, output)),
-        Some(task) => {
-            let tls = program::tls::open(&setup.tls, setup.netty_client.use_tls)?;
-            let serialize = SerializeType::from_env()?;
-            runtime.block_on(async {
-                let client = Client::with(ClientOptions { serialize, tls: Some(tls), ..ClientOptions::default() });
-                perform(task, &Admin::new(client), output).await
-            })
-        }
+        Some(task) => runtime.block_on(run_task(task, &setup, output)),
     }
+}
+
+async fn run_task(task: Task, setup: &ControllerSetup, output: &Lines) -> Result<(), Box<dyn Error>> {
+    let of_environment = match setup.file {
+        None => program::tool_tls::from_environment(None, &mut |warning| tracing::warn!("{warning}"))?,
+        Some(_) => None,
+    };
+    let tls = of_environment.map_or_else(|| program::tls::open(&setup.tls, setup.netty_client.use_tls), Ok)?;
+    let remedy = match tls.connects() {
+        true => "the server may require a client certificate: pass its configuration with",
+        false => "the server may require TLS: set ROCKETMQ_TLS_CA, or pass its configuration with",
+    };
+    let options = ClientOptions { serialize: SerializeType::from_env()?, tls: Some(tls), ..ClientOptions::default() };
+    perform(task, &Admin::new(Client::with(options)), output).await.map_err(|error| {
+        match error.downcast_ref::<AdminError>() {
+            Some(AdminError::Client(ClientError::Broken(_))) => {
+                format!("{error}; {remedy} `mqcontroller -c FILE COMMAND`").into()
+            }
+            _ => error,
+        }
+    })
 }
 
 /// Reads the configuration file and logs the warnings.

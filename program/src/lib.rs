@@ -19,6 +19,8 @@ mod threads;
 pub mod tls;
 #[doc(hidden)]
 pub mod tls_reports;
+#[doc(hidden)]
+pub mod tool_tls;
 
 use std::error::Error;
 use std::ffi::OsString;

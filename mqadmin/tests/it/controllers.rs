@@ -1,4 +1,6 @@
-//! `doctor` reports a controller that is down.
+//! `doctor` reports a controller that is down, and `mqcontroller` connects as `mqadmin` does.
+
+use std::process::Command;
 
 use test_cluster::Cluster;
 
@@ -46,4 +48,26 @@ async fn controllers_that_accept_only_servers_cause_no_finding() {
     let is_reported =
         async || mqadmin.wait_for_finding("controller-unreachable").await.contains(&address.to_string()).then_some(());
     cluster.wait("the dead controller", is_reported).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mqcontroller_uses_the_tls_variables_of_mqadmin() {
+    let mut cluster = Cluster::builder().controllers(1).without_starting_brokers().await;
+    let controller = cluster.controller(0);
+    controller.set_keys(&(test_cluster::mutual_tls_keys() + "\ntls.server.mode=enforcing"));
+    controller.restart().await;
+    let (address, file) = (controller.addr().to_string(), controller.config_file());
+    let members = |ca: &str, options: &[&str]| {
+        let mut command = Command::new(test_support::binary("mqcontroller"));
+        command.args(options).args(["members", "-a", &address]).env_clear().env("ROCKETMQ_TLS_CA", ca);
+        let output = command.output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    };
+    let [ca, other_ca] =
+        ["ca.pem", "client.pem"].map(|name| format!("{}/../remoting/tests/tls/{name}", env!("CARGO_MANIFEST_DIR")));
+    assert_has(&members(&ca, &[]).unwrap(), &[&address]);
+    assert_has(&members("", &[]).unwrap_err(), &["ROCKETMQ_TLS_CA", "mqcontroller -c FILE"]);
+    assert_has(&members(&other_ca, &[]).unwrap_err(), &["certificate"]);
+    assert_has(&members(&other_ca, &["-c", file.to_str().unwrap()]).unwrap(), &[&address]);
 }
