@@ -3,12 +3,15 @@
 mod cold_data;
 mod container;
 mod maintenance;
+mod release;
 mod runtime;
 mod statistics;
 mod traffic;
 
 pub use cold_data::{ColdData, ColdReads};
 pub use maintenance::{Cleanup, ReadAhead, RocksDbTable, TimerEngine};
+#[doc(hidden)]
+pub use release::BrokerRelease;
 pub use runtime::{DayTotals, RequestQueue, RuntimeStats, TimerStats};
 pub use statistics::{QueueRange, Statistic, last_day};
 pub use traffic::{Flow, GroupTraffic, TopicTraffic, Traffic};

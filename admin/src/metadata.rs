@@ -2,6 +2,7 @@
 //!
 //! Every change is planned first: a [`Plan`] has the old and new values on each broker, and the hazards.
 
+mod attribute_support;
 mod execute;
 mod file;
 mod hazards;

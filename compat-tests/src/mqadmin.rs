@@ -20,8 +20,8 @@ pub struct Mode {
 /// Entries of GET_BROKER_RUNTIME_INFO that Java 5.5.0 lacks: two that tools of earlier versions need, and the port
 /// for gRPC routes.
 pub const EXTRA_ENTRIES: [&str; 3] = ["brokerVersion", "getTransferedTps", "grpcPort"];
-/// FerroMQ adds these entries to GET_BROKER_RUNTIME_INFO for `mqadmin doctor`.
-const DOCTOR_ENTRIES: [&str; 11] = [
+/// FerroMQ adds these entries to GET_BROKER_RUNTIME_INFO for `mqadmin`.
+const DOCTOR_ENTRIES: [&str; 13] = [
     "brokerName",
     "ferromqVersion",
     "ephemeralStoreFileSystem",
@@ -33,6 +33,8 @@ const DOCTOR_ENTRIES: [&str; 11] = [
     "maxOpenFiles",
     "commitLogDiskBytes",
     "controllers",
+    "topicAttributes",
+    "groupAttributes",
 ];
 
 pub(crate) fn is_extra_entry(name: &str) -> bool {

@@ -253,6 +253,7 @@ impl Admin {
             }
         }
         let mut plan = Plan::new(changes, records);
+        self.add_attribute_hazards(&mut plan).await;
         self.add_hazards(&mut plan, &BTreeSet::new()).await;
         Ok(plan)
     }
@@ -276,6 +277,7 @@ impl Admin {
         let mut plan = Plan { first_offsets, ..Plan::new(changes, file.entries.len()) };
         plan.hazards.extend(file.hazards(&masters, &plan.changes));
         let existing = masters.iter().flat_map(|(_, metadata)| metadata.keys()).collect();
+        self.add_attribute_hazards(&mut plan).await;
         self.add_hazards(&mut plan, &existing).await;
         Ok(plan)
     }

@@ -118,6 +118,15 @@ pub const REPORTED_TLS_ERRORS_ENTRY: &str = "reportedTlsErrors";
 /// The entry that exists if a part of the store is lost with the container or at a reboot. It names the file system.
 #[doc(hidden)]
 pub const EPHEMERAL_STORE_ENTRY: &str = "ephemeralStoreFileSystem";
+/// The entry with FerroMQ's own version. Releases before 0.6.0 lack it.
+#[doc(hidden)]
+pub const FERROMQ_VERSION_ENTRY: &str = "ferromqVersion";
+/// The entry with the names of the topic attributes that the broker accepts, separated by commas.
+#[doc(hidden)]
+pub const TOPIC_ATTRIBUTES_ENTRY: &str = "topicAttributes";
+/// The entry with the names of the group attributes that the broker accepts, separated by commas.
+#[doc(hidden)]
+pub const GROUP_ATTRIBUTES_ENTRY: &str = "groupAttributes";
 /// The entry with the broker's limit of file descriptors.
 pub const MAX_OPEN_FILES_ENTRY: &str = "maxOpenFiles";
 /// The entry with the total size of the file systems that hold the commit log.

@@ -5,6 +5,7 @@ use admin::groups::{GroupOffsets, SubscriptionGroupConfig};
 use admin::metadata::{Kind, Patch, Record};
 use admin::topics::{dead_letter_topic, retry_topic};
 use admin::{Admin, Broker, Replicas};
+use remoting::attributes::Attributes;
 use remoting::body::fastjson;
 use remoting::body::request_mode::{MessageRequestMode, RequestMode};
 use remoting::body::subscription_group::GroupRetryPolicy;
@@ -104,6 +105,10 @@ fn replacement(config: &SubscriptionGroupConfig, given: Patch) -> Replacement {
     Replacement { record: Record::new(Kind::Group, config.name()), sent: Patch::of_request(Kind::Group, config), given }
 }
 
+fn attribute_changes(config: &SubscriptionGroupConfig) -> Option<(Record, &Attributes)> {
+    Some((Record::new(Kind::Group, config.name()), config.attributes.as_ref()?))
+}
+
 async fn update(context: &Context) -> Result<(), Failure> {
     let (default, policy) = (SubscriptionGroupConfig::named(context.required("g")?), retry_policy(context)?);
     let config = &SubscriptionGroupConfig {
@@ -121,6 +126,7 @@ async fn update(context: &Context) -> Result<(), Failure> {
         ..default
     };
     let (admin, brokers) = (context.admin()?, context.brokers(Replicas::Masters).await?);
+    admin.check_attributes(&brokers, attribute_changes(config).as_slice()).await?;
     warn_of_replacement(context, &brokers, vec![replacement(config, given(context)?)]).await;
     let update = |broker: Broker| async move { admin.update_group(&broker.address, config).await.map(|()| config) };
     let outcomes = admin.each(brokers, update).await;
@@ -146,6 +152,7 @@ async fn update_list(context: &Context) -> Result<(), Failure> {
     let (configs, given) = read_records::<SubscriptionGroupConfig>(context.required("f")?, Kind::Group)?;
     let (admin, configs) = (context.admin()?, &configs);
     let brokers = if configs.is_empty() { Vec::new() } else { context.brokers(Replicas::Masters).await? };
+    admin.check_attributes(&brokers, &Vec::from_iter(configs.iter().filter_map(attribute_changes))).await?;
     warn_of_replacement(
         context,
         &brokers,

@@ -82,6 +82,10 @@ fn replacement(config: &TopicConfig, given: Patch) -> Replacement {
     }
 }
 
+fn attribute_changes(config: &TopicConfig) -> (Record, &BTreeMap<String, String>) {
+    (Record::new(Kind::Topic, &config.topic_name), &config.attributes)
+}
+
 async fn update(context: &Context) -> Result<(), Failure> {
     let flag = |key, bit| context.boolean(key).map(|value| if value == Some(true) { bit } else { 0 });
     let config = TopicConfig {
@@ -96,6 +100,7 @@ async fn update(context: &Context) -> Result<(), Failure> {
     };
     let (admin, config) = (context.admin()?, &config);
     let brokers = context.brokers(Replicas::Masters).await?;
+    admin.check_attributes(&brokers, &[attribute_changes(config)]).await?;
     warn_of_replacement(context, &brokers, vec![replacement(config, given(context)?)]).await;
     let update = |broker: Broker| async move { admin.update_topic(&broker.address, config).await.map(|()| config) };
     let outcomes = admin.each(brokers.clone(), update).await;
@@ -156,6 +161,7 @@ async fn update_list(context: &Context) -> Result<(), Failure> {
     let (configs, given) = read_records::<TopicConfig>(context.required("f")?, Kind::Topic)?;
     let (admin, configs) = (context.admin()?, &configs);
     let brokers = if configs.is_empty() { Vec::new() } else { context.brokers(Replicas::Masters).await? };
+    admin.check_attributes(&brokers, &Vec::from_iter(configs.iter().map(attribute_changes))).await?;
     warn_of_replacement(
         context,
         &brokers,

@@ -7,13 +7,15 @@ use std::sync::Arc;
 
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use remoting::RequestCode;
+use remoting::attributes::{self, Attribute};
 use remoting::body::controllers::CONTROLLERS_ENTRY;
 use remoting::body::diagnostics::{
     ACCESS_CONTROL_ENTRY, CERTIFICATE_EXPIRY_ENTRY, CERTIFICATE_VALIDITY_ENTRY, CLOCK_ENTRY, COMMIT_LOG_DISK_ENTRY,
     CONFLICTS_ENTRY, CONTROLLER_OUTAGE_ENTRY, CORRUPTION_ENTRY, CorruptionReport, EPHEMERAL_STORE_ENTRY, FENCED_ENTRY,
-    INVALID_ACL_FILE_ENTRY, MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY, PEER_CHECK_ENTRY, RETENTION_BLOCKED_ENTRY,
-    SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY, TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY,
-    TLS_ENFORCED_ENTRY, TLS_RELOAD_ERROR_ENTRY, TLS_SELF_SIGNED_ENTRY,
+    FERROMQ_VERSION_ENTRY, GROUP_ATTRIBUTES_ENTRY, INVALID_ACL_FILE_ENTRY, MAX_OPEN_FILES_ENTRY, PANICKED_JOBS_ENTRY,
+    PEER_CHECK_ENTRY, RETENTION_BLOCKED_ENTRY, SLOW_REPLICAS_ENTRY, TIER_CORRUPT_READS_ENTRY,
+    TIER_DOWNLOAD_PROBLEM_ENTRY, TIER_LAG_ENTRY, TIER_PROBLEM_ENTRY, TLS_ENFORCED_ENTRY, TLS_RELOAD_ERROR_ENTRY,
+    TLS_SELF_SIGNED_ENTRY, TOPIC_ATTRIBUTES_ENTRY,
 };
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
@@ -108,6 +110,10 @@ impl Handler for RuntimeInfo {
         table.add("grpcPort", self.link.grpc_port());
         for (key, value) in self.link.extra_addresses() {
             table.add(key, value);
+        }
+        // Tools check a change of attributes against all masters before they send it to the first one.
+        for (key, known) in [(TOPIC_ATTRIBUTES_ENTRY, attributes::TOPIC), (GROUP_ATTRIBUTES_ENTRY, attributes::GROUP)] {
+            table.add(key, Vec::from_iter(known.iter().map(Attribute::name)).join(","));
         }
         // A port mapping may lead `doctor` to another broker than the one that it has asked for.
         table.add("brokerName", &self.config.load().broker_name);
@@ -240,7 +246,7 @@ impl RuntimeInfo {
         if self.users.directory.as_ref().is_some_and(auth::Directory::has_invalid_plain_acl) {
             table.add(INVALID_ACL_FILE_ENTRY, true);
         }
-        table.add("ferromqVersion", env!("CARGO_PKG_VERSION"));
+        table.add(FERROMQ_VERSION_ENTRY, env!("CARGO_PKG_VERSION"));
         table.add(PEER_CHECK_ENTRY, self.peer_check);
         table.add(TLS_ENFORCED_ENTRY, self.tls.as_deref().is_some_and(Tls::is_enforced));
         table.add(TLS_SELF_SIGNED_ENTRY, self.tls.as_deref().is_none_or(Tls::is_self_signed));
