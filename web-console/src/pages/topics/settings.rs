@@ -66,6 +66,7 @@ pub(super) async fn create(request: &Request) -> Result<Done, Failure> {
         Ok(_) | Err(Error::NotFound(_)) => {}
         Err(error) => return Err(error.into()),
     }
+    admin.check_attributes(&masters, &[(Record::new(Kind::Topic, topic), &config.attributes)]).await?;
     let config = &config;
     let outcomes = admin.each(masters, |broker| async move { admin.update_topic(&broker.address, config).await }).await;
     let done =
