@@ -169,3 +169,22 @@ async fn brokers_must_agree_on_all_but_queue_counts_and_presence() {
     cluster.broker(1).kill();
     finding(&cluster, &mqadmin, "no-writable-route", &["fifo", "keys of bk2"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_for_servers_ignores_an_abandoned_group_but_not_a_dead_replica() {
+    let mut cluster = Cluster::builder().replicas(2).controllers(1).start().await;
+    let (mqadmin, master) = (cluster.mqadmin(), cluster.master().await);
+    cluster.create_topic(create_topic("orders", 1), [0]).await;
+    cluster.client(master).create_group("abandoned").await;
+    cluster.client(master).commit_offset("abandoned", "orders", 0, 0).await;
+    fill(&cluster, master, "orders", 1, 1).await;
+    finding(&cluster, &mqadmin, "no-members", &["abandoned"]).await;
+    let servers_only = "doctor --servers-only --max-lag 1s";
+    let healthy = mqadmin.ok(&format!("{servers_only} --wait 60s")).await.stdout;
+    assert!(healthy.starts_with("Healthy") && !healthy.contains("abandoned"), "{healthy}");
+    mqadmin.exits(2, &format!("{servers_only} -g abandoned")).await;
+
+    cluster.broker(1 - master).kill();
+    finding(&cluster, &mqadmin, "dead-replica", &[]).await;
+    assert_has(&mqadmin.exits(3, servers_only).await.stdout, &["Dead replica"]);
+}

@@ -25,6 +25,7 @@ pub(super) const DOCTOR: Command =
         .options(&[
             Opt::value("g", "group", "checks only this consumer group"),
             Opt::value("t", "topic", "checks only the brokers and the groups that consume this topic"),
+            Opt::added_flag("servers-only", "leaves out the findings about consumer groups, such as lag"),
             Opt::added("max-lag", "how long a message may wait for its consumer; default: 30s"),
             Opt::added("max-disk", "the disk usage in percent from which a disk is nearly full; default: 85"),
             Opt::added("min-brokers", "the number of masters and slaves that must be registered; default: 1"),
@@ -78,6 +79,7 @@ struct Check<'a> {
     fail_on: Severity,
     min_open_files: u64,
     is_production: bool,
+    is_servers_only: bool,
 }
 
 async fn doctor(context: &Context) -> Result<(), Failure> {
@@ -135,7 +137,10 @@ impl<'a> Check<'a> {
         let severity = |name: &str| severities.into_iter().find(|severity| severity.to_string() == name);
         let fail_on = context.read("fail-on", "info, warning or critical", severity)?.unwrap_or(Severity::Warning);
         let min_open_files = context.parse("min-open-files")?.unwrap_or(MIN_OPEN_FILES);
-        let is_production = context.has("production");
+        let (is_production, is_servers_only) = (context.has("production"), context.has("servers-only"));
+        if is_servers_only && ["g", "t", "migration"].into_iter().any(|option| context.has(option)) {
+            return Err(Failure::usage("--servers-only cannot be combined with -g, -t or --migration"));
+        }
         Ok(Check {
             group: context.get("g"),
             topic: context.get("t"),
@@ -143,11 +148,13 @@ impl<'a> Check<'a> {
             fail_on,
             min_open_files,
             is_production,
+            is_servers_only,
         })
     }
 
     fn report<'s>(&self, snapshot: &'s Snapshot, audit: &'s Audit, settings: &'s BrokerSettings) -> Report<'s> {
-        let is_selected = |group: &&GroupState| self.topic.is_none_or(|topic| group.consumes(topic));
+        let is_selected =
+            |group: &&GroupState| !self.is_servers_only && self.topic.is_none_or(|topic| group.consumes(topic));
         let groups: Vec<_> = snapshot.groups.iter().filter(is_selected).collect();
         let names: HashSet<_> = groups.iter().map(|group| &group.name).collect();
         let mut findings = diagnose_audited(snapshot, audit, &self.thresholds);
