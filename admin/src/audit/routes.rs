@@ -31,6 +31,8 @@ pub(crate) struct Routes {
     pub(crate) excess_write_queues: BTreeMap<(String, Broker), i64>,
     /// The brokers that each name server lacks and another one has.
     pub(crate) unlisted: BTreeMap<String, BTreeSet<Broker>>,
+    /// The broker names that a name server lists in several clusters, each with these clusters.
+    pub(crate) shared_names: BTreeMap<String, BTreeSet<String>>,
     /// The addresses of replica groups that do not respond, each with its error.
     pub(crate) unreachable_groups: Vec<(Broker, String)>,
 }
@@ -39,7 +41,9 @@ impl Admin {
     pub(super) async fn audit_routes(&self, snapshot: &Snapshot, records: &[(Broker, Metadata)]) -> Routes {
         let name_servers = snapshot.name_servers.iter().filter(|server| server.error.is_none());
         let name_servers: &Vec<_> = &name_servers.map(|server| server.address.clone()).collect();
-        let mut routes = Routes { unlisted: self.unlisted_brokers(name_servers).await, ..Routes::default() };
+        let listings = self.listings(name_servers).await;
+        let (unlisted, shared_names) = (unlisted_brokers(&listings), shared_names(&listings));
+        let mut routes = Routes { unlisted, shared_names, ..Routes::default() };
         let probes = snapshot.brokers.iter().filter(|it| it.is_master()).map(|master| self.probe_group_address(master));
         routes.unreachable_groups.extend(join_all(probes).await.into_iter().flatten());
         // A broker whose `brokerPermission` forbids writes has its own finding.
@@ -126,22 +130,37 @@ impl Admin {
         (is_unwritable, read_only)
     }
 
-    async fn unlisted_brokers(&self, name_servers: &[String]) -> BTreeMap<String, BTreeSet<Broker>> {
-        let mut lists = BTreeMap::new();
-        for address in name_servers.iter().filter(|_| name_servers.len() > 1) {
-            let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO);
-            if let Ok(info) = self.call_json::<ClusterInfo>(address, request).await {
-                lists.insert(
-                    address.clone(),
-                    BTreeSet::from_iter(Broker::list(info.broker_addr_table.values(), Replicas::All)),
-                );
+    /// Returns the clusters and brokers of each name server that responds, by its address.
+    async fn listings(&self, name_servers: &[String]) -> BTreeMap<String, ClusterInfo> {
+        let mut listings = BTreeMap::new();
+        for address in name_servers {
+            if let Ok(info) = self.call_json(address, Command::request(RequestCode::GET_BROKER_CLUSTER_INFO)).await {
+                listings.insert(address.clone(), info);
             }
         }
-        let all: BTreeSet<_> = lists.values().flatten().cloned().collect();
-        lists
-            .into_iter()
-            .map(|(address, own)| (address, &all - &own))
-            .filter(|(_, unlisted)| !unlisted.is_empty())
-            .collect()
+        listings
     }
+}
+
+fn unlisted_brokers(listings: &BTreeMap<String, ClusterInfo>) -> BTreeMap<String, BTreeSet<Broker>> {
+    let brokers =
+        |info: &ClusterInfo| BTreeSet::from_iter(Broker::list(info.broker_addr_table.values(), Replicas::All));
+    let all: BTreeSet<_> = listings.values().flat_map(brokers).collect();
+    let unlisted = listings.iter().map(|(address, info)| (address.clone(), &all - &brokers(info)));
+    unlisted.filter(|(_, unlisted)| !unlisted.is_empty()).collect()
+}
+
+/// A name server has one entry for each broker name, whatever the cluster.
+fn shared_names(listings: &BTreeMap<String, ClusterInfo>) -> BTreeMap<String, BTreeSet<String>> {
+    let mut shared = BTreeMap::new();
+    for info in listings.values() {
+        let mut clusters_by_name = BTreeMap::<_, BTreeSet<_>>::new();
+        for (cluster, names) in &info.cluster_addr_table {
+            for name in names {
+                clusters_by_name.entry(name.clone()).or_default().insert(cluster.clone());
+            }
+        }
+        shared.extend(clusters_by_name.into_iter().filter(|(_, clusters)| clusters.len() > 1));
+    }
+    shared
 }

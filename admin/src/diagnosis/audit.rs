@@ -40,6 +40,7 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     findings.extend(by_record.into_iter().map(|(record, settings)| disagreement(record, &settings)));
     findings.extend(audit.routes.unlisted.iter().map(|(address, brokers)| unlisted_brokers(address, brokers)));
     findings.extend(audit.routes.unreachable_groups.iter().map(|(group, error)| unreachable_group(group, error)));
+    findings.extend(audit.routes.shared_names.iter().map(|(name, clusters)| shared_name(name, clusters)));
     findings.extend(audit.drains.iter().map(draining));
     findings.extend(audit.conflicts.iter().map(|conflict| {
         Finding::new(Cause::DuplicateBroker, Severity::Critical, Subject::Cluster, conflict).advice(
@@ -305,6 +306,15 @@ fn unlisted_brokers(address: &str, brokers: &BTreeSet<Broker>) -> Finding {
     )
     .evidence(brokers.iter().map(|broker| format!("{broker} with the id {}", broker.id)))
     .advice("Check that namesrvAddr of every broker has all name servers, and that the brokers reach them.")
+}
+
+/// This is only a warning, because the name servers also keep the entry after the second broker has left.
+fn shared_name(name: &str, clusters: &BTreeSet<String>) -> Finding {
+    let summary = format!("The name servers list the broker name {name} in the clusters {}.", list(clusters));
+    Finding::new(Cause::DuplicateBroker, Severity::Warning, Subject::Cluster, summary).advice(
+        "Clients and commands of one cluster can reach the other cluster's broker. Give each replica group its own \
+         brokerName and one brokerClusterName. Then restart the name servers one at a time, which removes the old entry.",
+    )
 }
 
 fn draining(status: &DrainStatus) -> Finding {

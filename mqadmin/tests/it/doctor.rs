@@ -188,3 +188,20 @@ async fn a_wait_for_servers_ignores_an_abandoned_group_but_not_a_dead_replica() 
     finding(&cluster, &mqadmin, "dead-replica", &[]).await;
     assert_has(&mqadmin.exits(3, servers_only).await.stdout, &["Dead replica"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_broker_name_in_two_clusters_is_reported_until_the_advice_is_followed() {
+    let builder = Cluster::builder().masters(2).key("registerNameServerPeriod", 10_000);
+    let mut cluster = builder.without_starting_brokers().await;
+    cluster.broker(1).set_keys("brokerClusterName=C2\nbrokerName=bk1");
+    for broker in cluster.all() {
+        cluster.broker(broker).start().await;
+    }
+    let mqadmin = cluster.mqadmin();
+    finding(&cluster, &mqadmin, "duplicate-broker", &["bk1 in the clusters C1, C2"]).await;
+
+    cluster.broker(1).set_key("brokerName", "bk2");
+    cluster.broker(1).restart().await;
+    cluster.name_server().restart().await;
+    mqadmin.ok("doctor --quick --min-brokers 2 --wait 60s").await;
+}
