@@ -1,5 +1,6 @@
 //! A request that has passed all checks, as handlers see it.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -127,6 +128,12 @@ impl Request {
     /// The latest state of the cluster as the user may see it, with its history and its problems.
     pub(crate) async fn sample(&self) -> Result<Arc<Sample>, Failure> {
         self.app.samplers.sample(&self.visitor.account, self.activity).await
+    }
+
+    /// Returns the names of the clusters. They are unknown until a page has needed a sample.
+    pub(crate) fn cluster_names(&self) -> BTreeSet<String> {
+        let sample = self.app.samplers.last_sample(&self.visitor.account);
+        sample.iter().flat_map(|sample| &sample.snapshot.brokers).map(|broker| broker.cluster.clone()).collect()
     }
 
     /// Permits one scan of messages, until the result is dropped.

@@ -93,6 +93,13 @@ impl Samplers {
         latest.borrow().clone().ok_or_else(|| Failure::unavailable("The cluster has not responded yet."))
     }
 
+    /// Returns the account's last sample, and neither starts nor waits for a new one.
+    pub(crate) fn last_sample(&self, account: &Arc<Account>) -> Option<Arc<Sample>> {
+        let (samplers, account) = (self.0.lock(), Arc::downgrade(account));
+        let (sampler, _) = samplers.iter().find(|(sampler, _)| sampler.account.ptr_eq(&account))?;
+        sampler.latest.borrow().clone()
+    }
+
     /// Makes the next page of every account wait for a new sample.
     pub(crate) fn invalidate(&self) {
         self.0.lock().iter().for_each(|(sampler, _)| *sampler.changed.lock() = Instant::now());

@@ -1,5 +1,6 @@
-//! The list of brokers and name servers.
+//! The list of brokers, name servers and controllers.
 
+mod controllers;
 mod details;
 mod differences;
 mod drain;
@@ -37,7 +38,7 @@ async fn brokers(request: &Request) -> Result<Response, Failure> {
     let name = |broker: &Row| {
         html! {
             (ui::link(Url::broker(&broker.address), &broker.name))
-            p.summary { (broker.address) " · " (broker.cluster) }
+            p.summary { (description(broker)) }
         }
     };
     let rates = |broker: &Row| {
@@ -73,7 +74,7 @@ async fn brokers(request: &Request) -> Result<Response, Failure> {
         }))
         .render(request);
     let of_brokers = sample.findings.iter().filter(|finding| matches!(finding.subject, Subject::Broker { .. }));
-    let of_brokers: Vec<_> = of_brokers.cloned().collect();
+    let of_brokers = findings::fold(of_brokers);
     let body = html! {
         @for finding in &sample.findings {
             @if matches!(finding.subject, Subject::Cluster | Subject::NameServer { .. }) {
@@ -84,8 +85,16 @@ async fn brokers(request: &Request) -> Result<Response, Failure> {
         (table)
         (differences::summary(&sample))
         (ui::card("Name servers", name_servers))
+        (controllers::card(request, snapshot))
     };
     Ok(Page::new("Brokers", body).live().into())
+}
+
+/// Returns a broker's address, cluster and release.
+fn description(broker: &BrokerState) -> String {
+    let release = broker.runtime.as_ref().and_then(|runtime| runtime.release());
+    let release = release.map(|release| format!(" · {release}")).unwrap_or_default();
+    format!("{} · {}{release}", broker.address, broker.cluster)
 }
 
 /// A broker's epochs, which are none outside controller mode; `None` if they are unknown.

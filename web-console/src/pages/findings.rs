@@ -1,11 +1,15 @@
 //! Problems: as links to their causes, and with their evidence.
 
+use std::fmt::Display;
+
 use admin::diagnosis::{Finding, Severity, Subject};
 use admin::text::shell_quote;
 use maud::{Markup, html};
 
 use crate::request::Request;
-use crate::ui::{self, Icon, Tone, Url};
+use crate::ui::{self, Icon, Tone, Url, format};
+
+const MAX_LINKS_PER_FOLD: usize = 10;
 
 pub(super) fn tone(finding: &Finding) -> Tone {
     match finding.severity {
@@ -29,24 +33,70 @@ pub(super) fn url(finding: &Finding) -> Url {
     }
 }
 
-/// A list of links to the causes of problems.
-pub(super) fn links(findings: &[Finding]) -> Markup {
+/// Groups the problems that have the same cause and severity, in the order of their first occurrence.
+pub(super) fn fold<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Vec<Vec<&'a Finding>> {
+    let mut folds: Vec<Vec<&Finding>> = Vec::new();
+    for finding in findings {
+        match folds.iter_mut().find(|fold| (fold[0].cause, fold[0].severity) == (finding.cause, finding.severity)) {
+            Some(fold) => fold.push(finding),
+            None => folds.push(vec![finding]),
+        }
+    }
+    folds
+}
+
+/// A list of links to the causes of problems, with one row for each result of [`fold`].
+pub(super) fn links(folds: &[Vec<&Finding>]) -> Markup {
     html! {
         ul.rows {
-            @for finding in findings {
-                li.(tone(finding).class()) {
-                    a href=(url(finding)) data-cause=(finding.cause.name()) {
-                        (tone(finding).icon())
-                        div.text {
-                            strong { (finding.cause.title()) } span.muted { " · " } span.name { (finding.subject) }
-                            p { (finding.summary) }
-                        }
-                        span.optional { (ui::badge(tone(finding), finding.severity.to_string())) }
-                        (Icon::CHEVRON)
+            @for fold in folds {
+                @match fold.as_slice() {
+                    [] => {},
+                    [only] => (link(only)),
+                    [first, ..] => (folded_links(first, fold)),
+                }
+            }
+        }
+    }
+}
+
+fn link(finding: &Finding) -> Markup {
+    html! {
+        li.(tone(finding).class()) {
+            a href=(url(finding)) data-cause=(finding.cause.name()) { (row(finding, &finding.subject, &finding.summary)) }
+        }
+    }
+}
+
+fn folded_links(first: &Finding, all: &[&Finding]) -> Markup {
+    let (shown, count) = (&all[..all.len().min(MAX_LINKS_PER_FOLD)], format::count(all.len()));
+    let mut subjects = Vec::from_iter(shown.iter().map(|finding| finding.subject.to_string()));
+    subjects.dedup();
+    html! {
+        // The id keeps an open row open when a refresh moves it.
+        li.(tone(first).class()) id=(format!("{}-{}", first.severity, first.cause.name())) {
+            details data-cause=(first.cause.name()) {
+                summary { (row(first, format!("{count} times"), &subjects.join(", "))) }
+                ul.rows {
+                    @for finding in shown { (link(finding)) }
+                    @if shown.len() < all.len() {
+                        li { a href=(Url::new("/problems").with("q", first.cause.title())) { "Show all " (count) } }
                     }
                 }
             }
         }
+    }
+}
+
+fn row(finding: &Finding, about: impl Display, text: &str) -> Markup {
+    html! {
+        (tone(finding).icon())
+        div.text {
+            strong { (finding.cause.title()) } span.muted { " · " } span.name { (about.to_string()) }
+            p { (text) }
+        }
+        span.optional { (ui::badge(tone(finding), finding.severity.to_string())) }
+        (Icon::CHEVRON)
     }
 }
 

@@ -54,7 +54,8 @@ async fn overview(request: &Request) -> Result<Response, Failure> {
 
 fn problem_list(all: &[Finding]) -> Markup {
     let problems = all.iter().filter(|finding| finding.severity > Severity::Info).count();
-    let shown = &all[..all.len().min(MAX_PROBLEMS)];
+    let mut shown = findings::fold(all);
+    shown.truncate(MAX_PROBLEMS);
     let more = html! { @if shown.len() < all.len() { a href="/problems" { "Show all " (format::count(all.len())) } } };
     html! {
         @if problems == 0 {
@@ -64,7 +65,7 @@ fn problem_list(all: &[Finding]) -> Markup {
         }
         @if !all.is_empty() {
             @let title = if problems == 0 { "Notes".to_owned() } else { format::plural(problems, "problem") };
-            (ui::card_with(title, more, findings::links(shown)))
+            (ui::card_with(title, more, findings::links(&shown)))
         }
     }
 }
@@ -126,14 +127,17 @@ fn worst_groups(request: &Request, sample: &Sample) -> Markup {
 
 async fn problems(request: &Request) -> Result<Response, Failure> {
     let sample = request.sample().await?;
-    let rows = sample.findings.iter().map(|finding| (finding.subject.to_string(), finding));
+    let rows =
+        sample.findings.iter().map(|finding| (format!("{} {}", finding.cause.title(), finding.subject), finding));
     let table = Table::new(rows)
-        .search("Search groups and brokers", |(subject, _)| subject)
+        .search("Search problems, groups and brokers", |(text, _)| text)
         .column(
             Column::text("Problem", |(_, finding): &(String, &Finding)| findings::badge(finding))
                 .sort_by(|row| row.1.cause),
         )
-        .column(Column::text("Of", |(subject, finding): &(String, &Finding)| ui::link(findings::url(finding), subject)))
+        .column(Column::text("Of", |(_, finding): &(String, &Finding)| {
+            ui::link(findings::url(finding), &finding.subject.to_string())
+        }))
         .column(Column::text("Summary", |(_, finding): &(String, &Finding)| finding.summary.clone()))
         .empty(ui::empty(Icon::CHECK, "No problems", ""))
         .render(request);

@@ -118,9 +118,13 @@ fn brand() -> Markup {
 }
 
 fn side_bar(request: &Request) -> Markup {
+    let clusters = Vec::from_iter(request.cluster_names()).join(", ");
     html! {
         aside.side-bar {
-            a.brand href="/" { (brand()) }
+            header {
+                a.brand href="/" { (brand()) }
+                @if !clusters.is_empty() { p.clusters title=(clusters) { (clusters) } }
+            }
             nav aria-label="Main" {
                 @for section in SECTIONS {
                     @let is_current = section.routes.iter().any(|route| route.path == request.path());

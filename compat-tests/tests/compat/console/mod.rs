@@ -1,5 +1,6 @@
 //! The web console against running servers.
 
+mod attributes;
 pub(crate) mod browser;
 mod embedded;
 mod http;

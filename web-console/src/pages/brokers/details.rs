@@ -9,7 +9,7 @@ use remoting::body::diagnostics::KeyReport;
 use remoting::body::epochs::EpochRange;
 use remoting::body::ha::HaConnectionInfo;
 
-use super::{disk_tile, drain, epoch, epochs, in_sync, replication_lag, role};
+use super::{description, disk_tile, drain, epoch, epochs, in_sync, replication_lag, role};
 use crate::pages::findings;
 use crate::request::Request;
 use crate::response::{Failure, Response};
@@ -61,9 +61,7 @@ pub(super) async fn broker(request: &Request) -> Result<Response, Failure> {
         (tabs)
         (tab)
     };
-    let version = runtime.and_then(|runtime| runtime.version.as_deref());
-    let subtitle =
-        [Some(address), Some(&broker.cluster), version].into_iter().flatten().collect::<Vec<_>>().join(" · ");
+    let subtitle = description(broker);
     let page = Page::new(&broker.name, body).parent("Brokers", Url::new("/brokers"));
     Ok(page.badges(html! { (role(broker)) (drain::badge(&sample, broker)) }).subtitle(subtitle).live().into())
 }

@@ -11,6 +11,7 @@ pub(crate) fn check_diagnoses(namesrv: &str, cases: &[(&str, Cause)]) {
     let window = Window::open(&console.url);
     for (group, cause) in cases {
         window.visit("/");
+        window.script("document.querySelectorAll('details').forEach(fold => fold.open = true)", &[]);
         window.follow(&problem(group, *cause));
         window.assert_text("h1", group);
         let finding = format!(".finding[data-cause='{}']", cause.name());

@@ -7,6 +7,7 @@ mod dead_letters;
 mod diagnoses;
 mod messages;
 mod screenshots;
+mod servers;
 mod topics;
 mod window;
 
