@@ -66,6 +66,15 @@ impl AttributeSupport {
         Some(format!("the broker runs {}, which does not support the attribute {unsupported}", self.release))
     }
 
+    /// RocketMQ 4 ignores the attributes of RocketMQ 5. Java's own commands succeed then, and scripts rely on that.
+    fn without_harmless_drops(&self, changes: &Attributes) -> Attributes {
+        let ignores_attributes = matches!(self.release, BrokerRelease::Java(version) if version < JavaVersion::V5);
+        let is_of_java = |key: &str| IN_JAVA_SINCE.iter().any(|(name, _)| *name == key.trim_start_matches(['+', '-']));
+        let mut kept = changes.clone();
+        kept.retain(|key, _| !(ignores_attributes && is_of_java(key)));
+        kept
+    }
+
     /// Returns the name, or the name with the value, if the broker does not know it.
     fn unsupported(&self, kind: Kind, name: &str, value: &str) -> Option<String> {
         let in_java_since = |row: &str| IN_JAVA_SINCE.iter().find(|(known, _)| *known == row).map(|(_, since)| *since);
@@ -90,7 +99,7 @@ impl Admin {
     /// Checks the attributes of requests that go to all of `brokers` without a [`Plan`]. The names have their signs.
     ///
     /// # Errors
-    /// A broker would drop or reject an attribute.
+    /// A broker would reject an attribute, or drop one of FerroMQ's own.
     #[doc(hidden)]
     pub async fn check_attributes(&self, brokers: &[Broker], requests: &[(Record, &Attributes)]) -> Result<(), Error> {
         if requests.iter().all(|(_, changes)| changes.is_empty()) {
@@ -98,7 +107,7 @@ impl Admin {
         }
         for (broker, support) in self.attribute_support(brokers.iter().cloned().collect()).await {
             for (record, changes) in requests {
-                if let Some(objection) = support.objection(record.kind, changes) {
+                if let Some(objection) = support.objection(record.kind, &support.without_harmless_drops(changes)) {
                     return Err(Error::InvalidInput(format!(
                         "{record} on {broker}: {objection}. Nothing has changed."
                     )));

@@ -51,6 +51,7 @@ fn no_master_gets_a_change_that_one_does_not_support(version: &'static str) {
 
     let message_type = block_on(mqadmin.run("alterTopic -c C1 -t orders -a +message.type=FIFO"));
     assert_eq!(message_type.code == 0, version.starts_with('5'), "{message_type:?}");
+    block_on(mqadmin.ok("updateTopic -c C1 -t typed -a +message.type=FIFO"));
     block_on(mqadmin.ok("alterSubGroup -c C1 -g billing -r 3"));
     block_on(mqadmin.ok(&format!("alterTopic -b {} -t orders -a +retention.hours=1", cluster.addr(0))));
 }
