@@ -25,7 +25,7 @@ pub(super) const DOCTOR: Command =
         .options(&[
             Opt::value("g", "group", "checks only this consumer group"),
             Opt::value("t", "topic", "checks only the brokers and the groups that consume this topic"),
-            Opt::added_flag("servers-only", "leaves out the findings about consumer groups, such as lag"),
+            Opt::added_flag("servers-only", "leaves out the findings about applications, such as consumer lag or a topic at its quota"),
             Opt::added("max-lag", "how long a message may wait for its consumer; default: 30s"),
             Opt::added("max-disk", "the disk usage in percent from which a disk is nearly full; default: 85"),
             Opt::added("min-brokers", "the number of masters and slaves that must be registered; default: 1"),
@@ -159,6 +159,7 @@ impl<'a> Check<'a> {
         let names: HashSet<_> = groups.iter().map(|group| &group.name).collect();
         let mut findings = diagnose_audited(snapshot, audit, &self.thresholds);
         findings.retain(|finding| !matches!(&finding.subject, Subject::Group { name } if !names.contains(name)));
+        findings.retain(|finding| !(self.is_servers_only && finding.cause == Cause::TopicAtQuota));
         findings.extend(match self.is_production {
             true => missed_items(snapshot, settings, &self.thresholds, self.min_open_files),
             // A rolling restart that changes a key waits for a healthy cluster after each replica.

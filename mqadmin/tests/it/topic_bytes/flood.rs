@@ -93,6 +93,7 @@ async fn a_quota_stops_the_flood_before_anything_is_deleted() {
     assert_eq!(cluster.log_range(0).await.start, 0);
     cluster.client(0).send("orders", 0, "", "order").await;
     assert_has(&findings(&mqadmin, "topic-at-quota").await, &["clicks"]);
+    mqadmin.ok("doctor --quick --servers-only").await;
     assert_eq!(findings(&mqadmin, "disk-filling").await, "", "a topic at its quota does not grow");
 }
 
