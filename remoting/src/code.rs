@@ -239,6 +239,7 @@ codes! {
         CANCEL_SCHEDULED_MESSAGE = 900014,
         PROMOTE_SHADOW = 900015,
         STORE_TRACE = 900016,
+        SKIP_MESSAGE = 900017,
     }
 }
 

@@ -126,6 +126,7 @@ fn every_request_code_is_javas() {
     javas.insert("CANCEL_SCHEDULED_MESSAGE".to_owned(), 900_014);
     javas.insert("PROMOTE_SHADOW".to_owned(), 900_015);
     javas.insert("STORE_TRACE".to_owned(), 900_016);
+    javas.insert("SKIP_MESSAGE".to_owned(), 900_017);
     assert_eq!(ours, javas);
 }
 

@@ -132,6 +132,15 @@ pub const MAX_OPEN_FILES_ENTRY: &str = "maxOpenFiles";
 /// The entry with the total size of the file systems that hold the commit log.
 pub const COMMIT_LOG_DISK_ENTRY: &str = "commitLogDiskBytes";
 
+/// With this field set to `true`, the report of a group also has [`Throttle`]s with the key [`WAITING_RESET`]. The tools of
+/// 0.6.0 would take them for a quota.
+#[doc(hidden)]
+pub const WAITING_RESETS_FIELD: &str = "waitingResets";
+/// The key of a [`Throttle`] that stands for the resets of a topic that no member has fetched yet. Its `count` is the number
+/// of queues, and its `age` is that of the oldest reset.
+#[doc(hidden)]
+pub const WAITING_RESET: &str = "waitingReset";
+
 /// The corrupt data that a broker has found in its store.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]

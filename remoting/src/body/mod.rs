@@ -33,6 +33,8 @@ pub mod replicas_info;
 pub mod request_mode;
 pub mod route;
 pub mod shadow;
+#[doc(hidden)]
+pub mod skip;
 pub mod subscription_group;
 pub mod sync_state;
 pub mod topic;
