@@ -10,4 +10,5 @@ pub(crate) mod offset_reuse;
 pub mod pop;
 pub mod pull;
 pub(crate) mod rate_limit;
+pub(crate) mod reset_notifier;
 pub(crate) mod shared_groups;

@@ -12,6 +12,7 @@ use workers::{Now, Periodic, Tasks};
 use crate::access::clients::ScanClock;
 use crate::consume::pop::deadlines::PopDeadlines;
 use crate::consume::pull::cold_limits;
+use crate::consume::reset_notifier::{ResetNotifier, ResetNotifierParts};
 use crate::reports::backlog::RetentionGuard;
 use crate::reports::usage::UsageCounter;
 use crate::requests::handlers::restore_subscriptions;
@@ -117,6 +118,7 @@ impl TaskSpawner<'_> {
         self.every("consumer-notifications", notification_interval, |parts, _| parts.clients.consumers.tell_waiting());
         self.every("broadcast-offsets", |_| 5 * SECOND, |parts, _| off_worker(|| parts.puller.commit_broadcast_offsets()));
         self.every("reused-offsets", |_| 60 * SECOND, |parts, _| parts.puller.expire_reuses());
+        self.every("reset-notifications", |_| SECOND, notify_resets(self.parts));
         self.every("cold-read-limits", |_| cold_limits::PERIOD, |parts, now| parts.cold.end_period(now.wall_millis));
         self.every("filters-save", |_| 10 * SECOND, save_filters);
         self.every("groups-save", |_| SECOND, |parts, _| parts.groups.persist_if_due());
@@ -201,6 +203,16 @@ fn millis(configured: impl Into<i64>) -> Duration {
 /// With real-time notifications, only the members of large groups wait for the job.
 fn notification_interval(parts: &Parts) -> Duration {
     if parts.config.load().real_time_notify_consumer_change { SECOND } else { 15 * SECOND }
+}
+
+fn notify_resets(parts: &Parts) -> impl FnMut(&Parts, Now) + use<> {
+    let mut notifier = ResetNotifier::new(ResetNotifierParts {
+        identity: parts.identity.clone(),
+        offsets: parts.offsets.clone(),
+        consumers: parts.clients.consumers.clone(),
+        runtime: parts.popper.runtime.clone(),
+    });
+    move |_, now| notifier.run(now.monotonic)
 }
 
 fn expire_clients() -> impl FnMut(&Parts, Now) {

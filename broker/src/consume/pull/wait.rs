@@ -47,6 +47,19 @@ impl Puller {
         }
     }
 
+    /// Passes a reset to the group's pulls that wait in a queue.
+    pub(crate) fn deliver_reset(&self, group: &str, topic: &str, queue_id: i32) {
+        let Some(queue) = self.parts.store.queue(topic, queue_id) else { return };
+        let key = queue_key(&queue);
+        for _ in 0..self.long_polling.len_of(key) {
+            match self.long_polling.take_one(key, false) {
+                Some(waiter) if waiter.group.name() == group => self.resume(waiter),
+                Some(waiter) => self.park(waiter),
+                None => break,
+            }
+        }
+    }
+
     /// Rejects all waiters, also later ones. A client of version 4 ignores a closed connection until its pull times out after
     /// 30 s. After an error it pauses for 3 s, so no new pull crosses the closing of the connection.
     #[cold]

@@ -40,6 +40,7 @@ pub(crate) use self::pages::LiteOffsetList;
 use self::positions::{Entry, MEMORY, QUEUE_BYTES, pair_bytes};
 pub(crate) use self::positions::{Epoch, Joined, Position, Positions, Rewinds};
 pub(crate) use self::requests::{Expression, PullState, RequestSubscription};
+pub(crate) use self::resets::WaitingReset;
 use self::resets::{Reset, Resets};
 pub(crate) use self::snapshot::SnapshotSource;
 use self::snapshot::{PopSnapshot, has_other_queues, merge_light};
@@ -67,6 +68,8 @@ pub struct Offsets {
     committed: Table,
     pulled: GroupTopics<PullState>,
     reset: GroupTopics<Mutex<Resets>>,
+    /// See [`Offsets::lock_resets`].
+    reset_lock: Mutex<()>,
     changes: Changes,
     /// See [`Offsets::set_replicated`].
     replicated: OnceLock<Arc<Identity>>,
@@ -170,6 +173,7 @@ impl Offsets {
             committed,
             pulled: GroupTopics::new(usize::MAX),
             reset: GroupTopics::new(usize::MAX),
+            reset_lock: Mutex::default(),
             changes: Changes::default(),
             replicated: OnceLock::new(),
             version: Mutex::new(shape.data_version),
@@ -408,7 +412,7 @@ impl Offsets {
     /// The offset to consume from: a reset by an operator (`useServerSideResetOffset`), or the committed one.
     pub fn query(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
         if self.config.load().use_server_side_reset_offset
-            && let Some(Reset::Operator(offset)) = self.pending_reset(group, topic, queue_id)
+            && let Some(Reset::Operator { offset, .. }) = self.pending_reset(group, topic, queue_id)
         {
             return Some(offset);
         }
@@ -537,30 +541,6 @@ impl Offsets {
         if self.pulled.remove(group, topic).is_some() {
             self.gone.fetch_add(1, Ordering::SeqCst);
         }
-    }
-
-    /// Commits an offset and makes the group's next pull of the queue start there (server side reset). Negative
-    /// queue ids and offsets are ignored.
-    pub fn assign_reset(&self, group: &str, topic: &str, queue_id: i32, offset: i64) {
-        if topic.is_empty() || group.is_empty() || queue_id < 0 || offset < 0 {
-            tracing::warn!(
-                group,
-                topic,
-                queue_id,
-                offset,
-                "the offset was not reset: a name is empty, or the queue or the offset is negative"
-            );
-            return;
-        }
-        let resets = self.reset.entry(group, topic);
-        // Held until the offset is stored: a pull that takes the reset commits a later one.
-        let mut waiting = resets.lock();
-        waiting.insert(queue_id, Reset::Operator(offset));
-        self.change(group, topic, self.joins_now(topic), |entry| entry.set(queue_id, offset));
-        drop(waiting);
-        // What the group has pulled is no longer in flight.
-        self.pulled.with(group, topic, |pulls| pulls.offsets.lock().remove(&queue_id));
-        self.file.changed();
     }
 
     /// The version of the committed offsets.

@@ -2,9 +2,15 @@
 //! report the new one, and its commits are stale until then.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::MutexGuard;
 
 use super::{Offsets, QueueOffsets, split_key};
+
+/// A notification that no commit has confirmed within this time counts as lost.
+const NOTIFICATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Pending resets of a group in a topic, by queue id.
 pub(super) type Resets = BTreeMap<i32, Reset>;
@@ -17,8 +23,8 @@ pub(super) type RestartedQueues = BTreeMap<String, Vec<i32>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reset {
-    /// An operator has set this offset (`useServerSideResetOffset`). It is reported once.
-    Operator(i64),
+    /// An operator has set this offset (`useServerSideResetOffset`). It is reported once, by a pull or by a notification.
+    Operator { offset: i64, since: Instant, notified_at: Option<Instant> },
     /// The queue has restarted at offset 0. It is reported until the group reads from there, also after a restart of
     /// the broker: once the queue has grown, a stale offset looks like a valid one.
     QueueRestart,
@@ -27,10 +33,20 @@ pub(super) enum Reset {
     Reuse { end: i64, since: Instant },
 }
 
+/// An operator's reset that no member has fetched yet.
+pub(crate) struct WaitingReset {
+    pub(crate) topic: String,
+    pub(crate) since: Instant,
+}
+
 impl Reset {
+    pub(super) fn by_operator(offset: i64) -> Reset {
+        Reset::Operator { offset, since: Instant::now(), notified_at: None }
+    }
+
     fn offset(self) -> i64 {
         match self {
-            Reset::Operator(offset) => offset,
+            Reset::Operator { offset, .. } => offset,
             Reset::QueueRestart => 0,
             Reset::Reuse { end, .. } => end,
         }
@@ -40,6 +56,30 @@ impl Reset {
 impl Offsets {
     pub(super) fn pending_reset(&self, group: &str, topic: &str, queue_id: i32) -> Option<Reset> {
         self.reset.with(group, topic, |queues| queues.lock().get(&queue_id).copied())?
+    }
+
+    /// Commits an offset and makes the group's next pull of the queue start there (server side reset). Negative
+    /// queue ids and offsets are ignored.
+    pub fn assign_reset(&self, group: &str, topic: &str, queue_id: i32, offset: i64) {
+        if topic.is_empty() || group.is_empty() || queue_id < 0 || offset < 0 {
+            tracing::warn!(
+                group,
+                topic,
+                queue_id,
+                offset,
+                "the offset was not reset: a name is empty, or the queue or the offset is negative"
+            );
+            return;
+        }
+        let resets = self.reset.entry(group, topic);
+        // Held until the offset is stored: a pull that takes the reset commits a later one.
+        let mut waiting = resets.lock();
+        waiting.insert(queue_id, Reset::by_operator(offset));
+        self.change(group, topic, self.joins_now(topic), |entry| entry.set(queue_id, offset));
+        drop(waiting);
+        // What the group has pulled is no longer in flight.
+        self.pulled.with(group, topic, |pulls| pulls.offsets.lock().remove(&queue_id));
+        self.file.changed();
     }
 
     /// Whether a reset waits for the next pull of a queue.
@@ -73,7 +113,7 @@ impl Offsets {
             }
             queues.remove(&queue_id);
             self.mark_resets_changed(group, topic);
-            (matches!(reset, Reset::Operator(_)) && self.is_enabled(reset)).then(|| reset.offset())
+            (matches!(reset, Reset::Operator { .. }) && self.is_enabled(reset)).then(|| reset.offset())
         })?
     }
 
@@ -83,6 +123,61 @@ impl Offsets {
             Reset::Reuse { end, .. } => offset > end,
             _ => self.is_enabled(reset),
         })
+    }
+
+    /// Keeps other operators from moving offsets, so that the caller can check an offset and then move it.
+    pub(crate) fn lock_resets(&self) -> MutexGuard<'_, ()> {
+        self.reset_lock.lock()
+    }
+
+    /// Returns the groups that may have [`Offsets::waiting_resets`].
+    pub(crate) fn groups_with_resets(&self) -> impl Iterator<Item = Arc<str>> {
+        self.reset.all().into_iter().map(|(group, ..)| group)
+    }
+
+    /// Returns one entry for each queue in which the group has yet to fetch an operator's reset.
+    pub(crate) fn waiting_resets(&self, group: &str) -> Vec<WaitingReset> {
+        let mut waiting = Vec::new();
+        for topic in self.reset.topics_of(group) {
+            self.reset.with(group, &topic, |queues| {
+                for &reset in queues.lock().values() {
+                    if let Reset::Operator { since, .. } = reset
+                        && self.is_enabled(reset)
+                    {
+                        waiting.push(WaitingReset { topic: topic.clone(), since });
+                    }
+                }
+            });
+        }
+        waiting
+    }
+
+    /// Returns the offset of a waiting reset, which the caller must send to the member that has the queue. It returns `None`
+    /// while an earlier notification is under way, because each one restarts the queue.
+    pub(crate) fn begin_reset_notification(&self, group: &str, topic: &str, queue_id: i32) -> Option<i64> {
+        self.reset.with(group, topic, |queues| match queues.lock().get_mut(&queue_id)? {
+            Reset::Operator { offset, notified_at, .. }
+                if notified_at.is_none_or(|time| time.elapsed() >= NOTIFICATION_TIMEOUT) =>
+            {
+                *notified_at = Some(Instant::now());
+                Some(*offset)
+            }
+            _ => None,
+        })?
+    }
+
+    /// Ends a reset if a notified member commits the new offset. Its next pull would otherwise restart the queue again.
+    pub(crate) fn confirm_reset(&self, group: &str, topic: &str, queue_id: i32, committed: i64) {
+        self.reset.with(group, topic, |queues| {
+            let mut queues = queues.lock();
+            if let Some(&Reset::Operator { offset, notified_at: Some(_), .. }) = queues.get(&queue_id)
+                && offset == committed
+                && !self.is_replica()
+            {
+                queues.remove(&queue_id);
+                self.mark_resets_changed(group, topic);
+            }
+        });
     }
 
     fn is_enabled(&self, reset: Reset) -> bool {
@@ -97,7 +192,7 @@ impl Offsets {
     pub(super) fn forget_restarts(&self, group: &str, topic: &str, of_master: &QueueOffsets) {
         self.reset.with(group, topic, |queues| {
             queues.lock().retain(|id, reset| {
-                matches!(reset, Reset::Operator(_)) || of_master.get(id).is_none_or(|at| *at <= reset.offset())
+                matches!(reset, Reset::Operator { .. }) || of_master.get(id).is_none_or(|at| *at <= reset.offset())
             });
         });
     }
@@ -108,7 +203,7 @@ impl Offsets {
         self.reset.with(group, topic, |queues| {
             for (id, reset) in &*queues.lock() {
                 match reset {
-                    Reset::Operator(offset) => _ = resets.insert(*id, *offset),
+                    Reset::Operator { offset, .. } => _ = resets.insert(*id, *offset),
                     Reset::QueueRestart => restarted.push(*id),
                     Reset::Reuse { .. } => {}
                 }
@@ -119,7 +214,7 @@ impl Offsets {
 
     /// The reverse of [`Offsets::pending_resets`].
     pub(super) fn replace_resets(&self, group: &str, topic: &str, resets: &QueueOffsets, restarted: &[i32]) {
-        let resets = resets.iter().map(|(id, offset)| (*id, Reset::Operator(*offset)));
+        let resets = resets.iter().map(|(id, offset)| (*id, Reset::by_operator(*offset)));
         let all: Resets = resets.chain(restarted.iter().map(|id| (*id, Reset::QueueRestart))).collect();
         if all.is_empty() {
             self.reset.remove(group, topic);

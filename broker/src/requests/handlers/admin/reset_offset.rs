@@ -1,7 +1,7 @@
 //! INVOKE_BROKER_TO_RESET_OFFSET (222): resets a group to a time or an offset.
 //!
-//! With `useServerSideResetOffset` (the default) the group's next pull of each queue gets the new offset.
-//! Otherwise the connected members are notified (220) and reset themselves.
+//! With `useServerSideResetOffset` (the default) the group's next pull of each queue gets the new offset, and
+//! [`crate::consume::reset_notifier`] reaches a member that cannot pull. Otherwise the connected members are notified (220) and reset themselves.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,9 +15,9 @@ use remoting::body::offset_table::ResetOffsets;
 use remoting::header;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Language, Reply, RequestCode, ResponseCode};
-use store::Store;
 use store::lmq::{QUEUE_ID, split_lite};
 use store::queue::Bound;
+use store::{Store, StoreError};
 
 use super::ask_consumer;
 use crate::access::clients::Consumers;
@@ -26,9 +26,10 @@ use crate::base::identity::Identity;
 use crate::base::message::refusal::Refusal;
 use crate::consume::lite::{LiteTopics, bound_topic};
 use crate::consume::pop::Popper;
+use crate::consume::pull::Puller;
 use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::tables::groups::Groups;
-use crate::metadata::tables::offsets::Offsets;
+use crate::metadata::tables::offsets::{Offsets, QueueOffsets};
 use crate::metadata::tables::topics::{Topic, TopicTable};
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::answers::{NOT_SET, json};
@@ -51,6 +52,7 @@ pub(super) const ROUTE: Route = Route {
             groups: parts.groups.clone(),
             offsets: parts.offsets.clone(),
             popper: parts.popper.clone(),
+            puller: parts.puller.clone(),
             shared_groups: parts.shared_groups().clone(),
             lite: parts.lite().clone(),
             consumers: parts.clients.consumers.clone(),
@@ -67,6 +69,7 @@ struct ResetOffset {
     groups: Arc<Groups>,
     offsets: Arc<Offsets>,
     popper: Arc<Popper>,
+    puller: Arc<Puller>,
     shared_groups: Arc<SharedGroups>,
     lite: Arc<LiteTopics>,
     consumers: Arc<Consumers>,
@@ -143,13 +146,25 @@ impl ResetOffset {
             if is_broadcast(&group_settings) { self.consumers.consuming_groups(group) } else { BTreeSet::new() };
         groups.insert(group.to_owned());
         self.shared_groups.note_reset(group);
-        let saved =
-            groups.iter().map(|group| self.popper.reset_offsets(group, topic, &moved)).fold(Ok(()), Result::and);
+        let saved = groups.iter().map(|group| self.move_group(group, topic, &moved)).fold(Ok(()), Result::and);
         self.lite.offset_reset(group, topic);
         saved.map_err(|error| {
             Reply::error(ResponseCode::SYSTEM_ERROR, format!("the offsets are reset, but cannot be saved: {error}"))
         })?;
         Ok(json(&self.table(topic, moved)))
+    }
+
+    fn move_group(&self, group: &str, topic: &str, moved: &[(i32, i64)]) -> Result<(), StoreError> {
+        let _no_other_reset = self.offsets.lock_resets();
+        let mut old_offsets = self.offsets.queues(group, topic).unwrap_or_default();
+        let new_offsets = QueueOffsets::from_iter(moved.iter().copied());
+        old_offsets.retain(|id, _| new_offsets.contains_key(id));
+        tracing::info!(group, topic, ?old_offsets, ?new_offsets, "the offsets of a group are reset");
+        let saved = self.popper.reset_offsets(group, topic, moved);
+        for &(queue_id, _) in moved {
+            self.puller.deliver_reset(group, topic, queue_id);
+        }
+        saved
     }
 
     /// Notifies the members. A group moves forward only with `force`.
@@ -160,6 +175,9 @@ impl ResetOffset {
             return Err(Reply::error(ResponseCode::TOPIC_NOT_EXIST, remark));
         };
         let table = self.table(topic, self.wanted(&settings, request)?);
+        // A tool commits the offsets of a group without members itself, so that case needs this record too.
+        let old_offsets = self.offsets.queues(group, topic).unwrap_or_default();
+        tracing::info!(group, topic, ?old_offsets, "the broker leaves the reset of a group to its clients");
         let members = self.consumers.membership(group).map(|membership| membership.members).unwrap_or_default();
         if members.is_empty() {
             let remark = format!(

@@ -180,7 +180,10 @@ impl OffsetCommit<'_> {
         let queue = ConsumedQueue { group, topic, queue_id };
         match service {
             Service::Shared(member) => shared_groups.commit(member, queue, offset)?,
-            _ if offsets.is_commit_stale(group, topic, queue_id, offset) => return Ok(Applied::Stale),
+            _ if offsets.is_commit_stale(group, topic, queue_id, offset) => {
+                offsets.confirm_reset(group, topic, queue_id, offset);
+                return Ok(Applied::Stale);
+            }
             Service::Unverified if !shared_groups.may_commit_unverified(queue, offset) => {}
             Service::Ordinary if shared_groups.former_members.is_commit_stale(conn, queue, offset) => {}
             Service::Ordinary | Service::Unverified => {

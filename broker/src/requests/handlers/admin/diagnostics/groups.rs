@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use config::{BrokerConfig, Live};
 use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_MODE, CONSUME_RATE, is_broadcast};
-use remoting::body::diagnostics::{Block, GroupReport, MemberReport, SubscriptionSummary, Throttle};
+use remoting::body::diagnostics::{Block, GroupReport, MemberReport, SubscriptionSummary, Throttle, WAITING_RESET};
 use remoting::body::heartbeat::MessageModel;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::body::topic::PERM_READ;
@@ -17,6 +17,7 @@ use store::Store;
 use super::topic_report;
 use crate::access::clients::{Consumers, Member};
 use crate::access::quotas::Quotas;
+use crate::base::identity::Identity;
 use crate::base::names;
 use crate::consume::lite;
 use crate::consume::pull::cold_limits::ColdControl;
@@ -24,6 +25,7 @@ use crate::consume::rate_limit::RateLimiters;
 use crate::consume::shared_groups::SharedGroups;
 use crate::metadata::stats::{Stats, now_millis};
 use crate::metadata::tables::groups::Groups;
+use crate::metadata::tables::offsets::{Offsets, WaitingReset};
 use crate::metadata::tables::topics::{Topic, TopicTable};
 use crate::reports::lag::ConsumerLag;
 use crate::wiring::parts::Parts;
@@ -40,6 +42,8 @@ pub(super) struct GroupReports {
     config: Arc<Live<BrokerConfig>>,
     topics: Arc<TopicTable>,
     groups: Arc<Groups>,
+    identity: Arc<Identity>,
+    offsets: Arc<Offsets>,
     consumers: Arc<Consumers>,
     quotas: Arc<Quotas>,
     cold: Arc<ColdControl>,
@@ -82,6 +86,8 @@ impl GroupReports {
             config: parts.config.clone(),
             topics: parts.topics.clone(),
             groups: parts.groups.clone(),
+            identity: parts.identity.clone(),
+            offsets: parts.offsets.clone(),
             consumers: parts.clients.consumers.clone(),
             quotas: parts.quotas.clone(),
             cold: parts.cold.clone(),
@@ -158,6 +164,29 @@ impl GroupReports {
             members: group.members.into_iter().map(member).collect(),
             name: group.name,
         }
+    }
+
+    /// Reports each topic with resets that the group's connected members have not fetched.
+    pub(super) fn waiting_resets(&self, group: &str) -> Vec<Throttle> {
+        let is_awaited = |topic: &str| {
+            let members = self.consumers.find(group, topic);
+            members.is_some_and(|it| it.subscription.is_some() && it.message_model != Some(MessageModel::Broadcasting))
+        };
+        let mut waiting = self.offsets.waiting_resets(group);
+        if waiting.is_empty() || self.identity.role.is_slave() || self.groups.is_broadcast(group) {
+            return Vec::new();
+        }
+        waiting.sort_by(|left, right| (&left.topic, left.since).cmp(&(&right.topic, right.since)));
+        let report = |resets: &[WaitingReset]| Throttle {
+            age: u64::try_from(resets[0].since.elapsed().as_millis()).unwrap_or(u64::MAX),
+            count: resets.len() as u64,
+            key: WAITING_RESET.to_owned(),
+            receives: true,
+            topic: Some(resets[0].topic.clone()),
+            ..Throttle::default()
+        };
+        let by_topic = waiting.chunk_by(|left, right| left.topic == right.topic);
+        by_topic.filter(|resets| is_awaited(&resets[0].topic)).map(report).collect()
     }
 
     /// Reports each shared queue in which a member makes no progress, because `consume.inflight` then stops that member.

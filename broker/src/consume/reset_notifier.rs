@@ -1,0 +1,281 @@
+//! Brings a reset to a push consumer that does not pull, because its cache of the queue is full.
+//!
+//! RESET_CONSUMER_CLIENT_OFFSET (220) makes a member drop its cache. It also stops the pulls of all the member's queues for up
+//! to 10 s, and then resumes the consumer, even if its application has suspended it. So the broker first asks the members for
+//! their caches (307), and notifies only one that has a full cache of a reset queue. The clients of other languages than Java
+//! and Go get neither request.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use remoting::body::fastjson::ObjectKey;
+use remoting::body::heartbeat::{ConsumeType, MessageModel};
+use remoting::body::message_queue::MessageQueue;
+use remoting::body::offset_table::ResetOffsets;
+use remoting::server::Protocol;
+use remoting::{Command, Language, header};
+use serde::Deserialize;
+use tokio::runtime::Handle;
+
+use crate::access::clients::{Client, Consumers, RunningInfoRequest};
+use crate::access::push;
+use crate::base::identity::Identity;
+use crate::base::limits::decode_body;
+use crate::metadata::tables::offsets::Offsets;
+
+/// The members have this time to pull before each question.
+const QUESTION_INTERVAL: Duration = Duration::from_secs(4);
+/// A reset that has waited for so long is probably for a suspended consumer, and this becomes the time between questions.
+const SLOW_QUESTION_INTERVAL: Duration = Duration::from_secs(30);
+/// Java's client stops pulling above this number of messages by default, and Go's client a little later.
+const DEFAULT_MAX_CACHED_MESSAGES: i64 = 1000;
+
+/// The services that a [`ResetNotifier`] uses.
+pub(crate) struct ResetNotifierParts {
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) offsets: Arc<Offsets>,
+    pub(crate) consumers: Arc<Consumers>,
+    pub(crate) runtime: Handle,
+}
+
+/// See the module documentation.
+pub(crate) struct ResetNotifier {
+    parts: Arc<ResetNotifierParts>,
+    groups: HashMap<Arc<str>, WaitingGroup>,
+}
+
+/// A connected group that has not fetched a reset.
+struct WaitingGroup {
+    /// The time of the latest reset, or the later time at which the group has connected.
+    since: Instant,
+    asked_at: Instant,
+    /// The latest question to each connection.
+    questions: HashMap<u64, CacheQuestion>,
+}
+
+struct CacheQuestion {
+    request: RunningInfoRequest,
+    /// The member's latest response has reported these caches of reset queues.
+    caches: Arc<Mutex<Caches>>,
+}
+
+type Caches = BTreeMap<MessageQueue, CacheState>;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct CacheReport {
+    mq_table: BTreeMap<ObjectKey<MessageQueue>, CacheState>,
+    properties: ConsumerSettings,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct CacheState {
+    cached_msg_count: i64,
+    cached_msg_min_offset: i64,
+    cached_msg_max_offset: i64,
+    #[serde(rename = "cachedMsgSizeInMiB")]
+    cached_mebibytes: i64,
+    /// An orderly listener is processing these messages.
+    transaction_msg_count: i64,
+    transaction_msg_min_offset: i64,
+    #[serde(rename = "droped", alias = "dropped")]
+    is_dropped: bool,
+}
+
+/// Go's client reports no limits. Neither does Java's version 4 for a subclass of the push consumer.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+struct ConsumerSettings {
+    #[serde(rename = "PROP_CONSUME_TYPE")]
+    consume_type: Option<String>,
+    #[serde(rename = "PROP_CONSUMEORDERLY")]
+    is_orderly: Option<String>,
+    pull_threshold_for_queue: Option<String>,
+    pull_threshold_size_for_queue: Option<String>,
+    consume_concurrently_max_span: Option<String>,
+}
+
+impl ResetNotifier {
+    pub(crate) fn new(parts: ResetNotifierParts) -> ResetNotifier {
+        ResetNotifier { parts: Arc::new(parts), groups: HashMap::new() }
+    }
+
+    /// Asks the members of each group whose reset has waited long enough.
+    pub(crate) fn run(&mut self, now: Instant) {
+        let mut known = std::mem::take(&mut self.groups);
+        if self.parts.identity.role.is_slave() {
+            return;
+        }
+        for name in BTreeSet::from_iter(self.parts.offsets.groups_with_resets()) {
+            let Some(reset_at) = self.parts.latest_reset(&name) else { continue };
+            let new = || WaitingGroup { since: now, asked_at: now, questions: HashMap::new() };
+            let mut group = known.remove(&name).unwrap_or_else(new);
+            group.since = group.since.max(reset_at);
+            let is_old = now - group.since > SLOW_QUESTION_INTERVAL;
+            let interval = if is_old { SLOW_QUESTION_INTERVAL } else { QUESTION_INTERVAL };
+            if now - group.asked_at.max(group.since) >= interval {
+                group.asked_at = now;
+                self.ask_members(&name, &mut group.questions);
+            }
+            self.groups.insert(name, group);
+        }
+    }
+
+    fn ask_members(&self, group: &Arc<str>, questions: &mut HashMap<u64, CacheQuestion>) {
+        let mut earlier = std::mem::take(questions);
+        let members = self.parts.consumers.membership(group).into_iter().flat_map(|it| it.members);
+        for client in members.map(|member| member.client) {
+            if client.conn.protocol() != Protocol::Remoting || !matches!(client.language, Language::JAVA | Language::GO)
+            {
+                continue;
+            }
+            let question = match earlier.remove(&client.conn.id()) {
+                Some(question) if question.request.is_open() => Some(question),
+                question => self.ask(group, &client, question.map(|it| it.caches).unwrap_or_default()),
+            };
+            questions.extend(question.map(|question| (client.conn.id(), question)));
+        }
+    }
+
+    /// Returns `None` if the memory limit has no room for the request. The next round tries again.
+    fn ask(&self, group: &Arc<str>, client: &Client, caches: Arc<Mutex<Caches>>) -> Option<CacheQuestion> {
+        let on_response = {
+            let (parts, group, client, caches) = (self.parts.clone(), group.clone(), client.clone(), caches.clone());
+            move |response: Command| {
+                if let Ok((report, _memory)) = decode_body::<CacheReport>(&response.body) {
+                    parts.notify_if_full(&group, &client, report, &mut caches.lock());
+                }
+            }
+        };
+        let request = RunningInfoRequest::send(&self.parts.runtime, &client.conn, group, Some(&client.id), on_response);
+        Some(CacheQuestion { request: request.ok()?, caches })
+    }
+}
+
+impl ResetNotifierParts {
+    /// Returns the time of the group's latest waiting reset in a topic that its push consumers divide among themselves.
+    fn latest_reset(&self, group: &str) -> Option<Instant> {
+        let members = self.consumers.find(group, "")?;
+        if members.consume_type != Some(ConsumeType::Passively)
+            || members.message_model != Some(MessageModel::Clustering)
+        {
+            return None;
+        }
+        let waiting = self.offsets.waiting_resets(group).into_iter();
+        waiting
+            .filter(|reset| self.consumers.subscription(group, &reset.topic).is_some())
+            .map(|reset| reset.since)
+            .max()
+    }
+
+    fn notify_if_full(&self, group: &str, client: &Client, report: CacheReport, caches: &mut Caches) {
+        let earlier = std::mem::take(caches);
+        if report.properties.consume_type.as_deref() != Some(ConsumeType::Passively.name()) {
+            return;
+        }
+        let mut by_topic = BTreeMap::<String, ResetOffsets>::new();
+        for (ObjectKey(queue), cache) in report.mq_table {
+            let topic = queue.topic.clone().unwrap_or_default();
+            if queue.broker_name.as_ref() != Some(&self.identity.name)
+                || !self.offsets.has_reset(group, &topic, queue.queue_id)
+            {
+                continue;
+            }
+            if report.properties.blocks_pulls(cache, earlier.get(&queue).copied())
+                && let Some(offset) = self.offsets.begin_reset_notification(group, &topic, queue.queue_id)
+            {
+                by_topic.entry(topic).or_default().offset_table.insert(ObjectKey(queue.clone()), offset);
+            }
+            caches.insert(queue, cache);
+        }
+        for (topic, offsets) in by_topic {
+            let queues = Vec::from_iter(offsets.offset_table.keys().map(|queue| queue.0.queue_id));
+            tracing::info!(
+                group,
+                topic,
+                ?queues,
+                client = &*client.id,
+                "a member with a full cache is notified of a reset"
+            );
+            let header =
+                header::ResetOffset { group: group.into(), topic: topic.into(), queue_id: -1, ..Default::default() };
+            push::reset_offset::push(&client.conn, &header, &offsets, false);
+        }
+    }
+}
+
+impl ConsumerSettings {
+    /// Whether a cache keeps its client from pulling. Without the client's limits, a cache also counts if the listener has
+    /// taken nothing from it since the `earlier` report.
+    fn blocks_pulls(&self, cache: CacheState, earlier: Option<CacheState>) -> bool {
+        let limit = |text: &Option<String>| text.as_deref().and_then(|text| text.parse::<i64>().ok());
+        let messages = cache.cached_msg_count.saturating_add(cache.transaction_msg_count);
+        if cache.is_dropped || messages <= 0 {
+            return false;
+        }
+        let Some(max_messages) = limit(&self.pull_threshold_for_queue) else {
+            return messages > DEFAULT_MAX_CACHED_MESSAGES || earlier.is_some_and(|it| it.extent() == cache.extent());
+        };
+        let span = cache.cached_msg_max_offset.saturating_sub(cache.cached_msg_min_offset);
+        let max_span =
+            limit(&self.consume_concurrently_max_span).filter(|_| self.is_orderly.as_deref() != Some("true"));
+        messages > max_messages
+            || limit(&self.pull_threshold_size_for_queue).is_some_and(|max| cache.cached_mebibytes > max)
+            || max_span.is_some_and(|max| span > max)
+    }
+}
+
+impl CacheState {
+    /// Returns the first offset and the number of messages. An orderly listener that retries moves messages between both
+    /// parts of the cache, which changes neither.
+    fn extent(self) -> (i64, i64) {
+        let is_processing = self.transaction_msg_count > 0;
+        let first = if is_processing { self.transaction_msg_min_offset } else { self.cached_msg_min_offset };
+        (first, self.cached_msg_count.saturating_add(self.transaction_msg_count))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cache(first: i64, last: i64, cached_msg_count: i64) -> CacheState {
+        CacheState { cached_msg_min_offset: first, cached_msg_max_offset: last, cached_msg_count, ..Default::default() }
+    }
+
+    #[test]
+    fn each_limit_of_the_java_client_blocks_pulls() {
+        let java = |is_orderly: bool| ConsumerSettings {
+            is_orderly: Some(is_orderly.to_string()),
+            pull_threshold_for_queue: Some("10".into()),
+            pull_threshold_size_for_queue: Some("100".into()),
+            consume_concurrently_max_span: Some("2000".into()),
+            ..Default::default()
+        };
+        let cases = [
+            (cache(0, 9, 10), [false, false]),
+            (cache(0, 10, 11), [true, true]),
+            (CacheState { transaction_msg_count: 1, ..cache(1, 10, 10) }, [true, true]),
+            (CacheState { cached_mebibytes: 101, ..cache(0, 1, 2) }, [true, true]),
+            (cache(0, 2001, 2), [true, false]),
+            (CacheState { is_dropped: true, ..cache(0, 10, 11) }, [false, false]),
+        ];
+        for (number, (cache, expected)) in cases.into_iter().enumerate() {
+            assert_eq!([false, true].map(|it| java(it).blocks_pulls(cache, Some(cache))), expected, "case {number}");
+        }
+    }
+
+    #[test]
+    fn without_limits_only_a_large_or_a_stalled_cache_blocks_pulls() {
+        let blocks = |cache, earlier| ConsumerSettings::default().blocks_pulls(cache, earlier);
+        let retrying = CacheState { transaction_msg_count: 1, transaction_msg_min_offset: 5, ..cache(6, 54, 49) };
+        assert!(blocks(cache(0, 1055, 1056), None));
+        assert!(blocks(retrying, Some(cache(5, 54, 50))));
+        assert!(!blocks(retrying, None));
+        assert!(!blocks(cache(6, 54, 49), Some(cache(5, 54, 50))), "a suspended consumer empties its cache");
+        assert!(!blocks(cache(0, 0, 0), Some(cache(0, 0, 0))));
+    }
+}
