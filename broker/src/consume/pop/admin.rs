@@ -44,6 +44,11 @@ impl Popper {
         self.parts.offsets.persist()
     }
 
+    /// Whether the group's latest pop from a queue was an ordered one.
+    pub(crate) fn has_ordered_batch(&self, group: &str, topic: &str, queue_id: i32) -> bool {
+        self.parts.order.contains(Place { topic, group, queue_id })
+    }
+
     /// Returns a time (ms since the epoch) after the pop time of every earlier receipt handle, and not after that of
     /// any later one.
     pub(crate) fn fence(&self) -> i64 {

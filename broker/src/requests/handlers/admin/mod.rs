@@ -48,6 +48,7 @@ mod role_change;
 mod running_info;
 mod runtime_info;
 mod settings;
+mod skip_message;
 mod subscription;
 mod system_topics;
 mod time_span;
@@ -91,6 +92,7 @@ pub(super) const ROUTES: &[Route] = &[
     group_topics::ROUTE,
     subscription::ROUTE,
     reset_offset::ROUTE,
+    skip_message::ROUTE,
     consumer_status::ROUTE,
     clone_group_offset::ROUTE,
     correction_offset::ROUTE,
