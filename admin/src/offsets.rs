@@ -6,6 +6,7 @@
 
 mod layout;
 mod plan;
+mod skip;
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,8 @@ use serde::Serialize;
 
 use self::layout::{Layout, Located};
 pub use self::plan::{Position, QueueOffset, QueueReset, Reset, ResetPlan};
+#[doc(hidden)]
+pub use self::skip::{MessageSelection, Skip};
 use crate::messages::QueueRoute;
 use crate::partial::{MAX_CONCURRENT_REQUESTS, ask};
 use crate::topics::Queue;

@@ -31,6 +31,10 @@ fn commands_have_javas_options() {
             Some(group) if group.contains("one of") => drop(expected.insert(format!("{name} {}", sorted_words(group)))),
             // This one repeats a common option.
             Some(r#"-n "namesrvAddr" value"#) => {}
+            // The command itself requires the time, unless it has an offset.
+            Some(option @ r#"-s "timestamp" value required"#) if name == "resetOffsetByTime" => {
+                expected.insert(format!("{name} {}", option.trim_end_matches(" required")));
+            }
             Some(option) => drop(expected.insert(format!("{name} {option}"))),
             None => {
                 name = line.split(' ').next().unwrap();

@@ -1,11 +1,13 @@
 //! Why a group lags, and the faults of a group that lose messages without any lag.
 
+mod stuck;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use remoting::attributes::{CONSUME_INFLIGHT, CONSUME_MODE, CONSUME_RATE};
-use remoting::body::diagnostics::{Block, MemberReport, Throttle};
+use remoting::body::diagnostics::{Block, MemberReport, Throttle, WAITING_RESET};
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
 use super::units::{counted, duration, number, percent, rate};
@@ -37,7 +39,7 @@ pub(super) fn findings(group: &GroupState, snapshot: Option<&Snapshot>, threshol
     let faults = [case.disabled(), case.no_members(), case.duplicate_ids(), case.mismatch(), case.throttled()];
     let mut findings: Vec<_> = faults.into_iter().flatten().collect();
     if findings.is_empty() {
-        findings.extend([case.stuck(), case.not_committing()].into_iter().flatten());
+        findings.extend([case.stuck(), case.waiting_reset(), case.not_committing()].into_iter().flatten());
     }
     if findings.is_empty() {
         findings.extend([case.skew(), case.idle_members()].into_iter().flatten());
@@ -219,7 +221,8 @@ impl<'a> Case<'a> {
         if let Some(finding) = self.rate_limited(throttles) {
             return Some(finding);
         }
-        let is_quota = |throttle: &Throttle| ![CONSUME_INFLIGHT, CONSUME_MODE].contains(&throttle.key.as_str());
+        let is_quota =
+            |throttle: &Throttle| ![CONSUME_INFLIGHT, CONSUME_MODE, WAITING_RESET].contains(&throttle.key.as_str());
         let throttles = Vec::from_iter(throttles.iter().filter(|(_, throttle)| is_quota(throttle)));
         let summary = format!("The quota {} limits its requests for messages.", throttles.first()?.1.key);
         let lines = throttles.iter().map(|(address, throttle)| {
@@ -255,70 +258,6 @@ impl<'a> Case<'a> {
                 .evidence(self.lag_line().into_iter().chain(self.rates_line()))
                 .advice("Unless the limit is intended, raise it or remove it.")
                 .commands(addresses.iter().map(remove)),
-        )
-    }
-
-    fn stuck(&self) -> Option<Finding> {
-        let advancing = self.lagging.iter().filter(|(_, queue)| stalled(queue) < OBSERVATION_TIME);
-        let advancing: BTreeSet<_> = advancing.map(|(topic, _)| &topic.name).collect();
-        let limit = |topic: &GroupTopic| if advancing.contains(&topic.name) { LONG_STALL } else { OBSERVATION_TIME };
-        let unread = self.lagging.iter().copied().filter(|(topic, queue)| !self.is_being_read(topic, queue));
-        let stuck: Vec<_> = unread.filter(|(topic, queue)| stalled(queue) >= limit(topic)).collect();
-        let &(topic, queue) = stuck.first()?;
-        let (place, wait) = (name(topic, queue), duration(wait_time(topic, queue).unwrap_or_default()));
-        let summary = match stuck.len() {
-            1 => format!("{place} is stuck at offset {}, with messages that have waited for {wait}.", oldest(queue)),
-            count => format!("{count} queues are stuck, with messages that have waited for up to {wait}."),
-        };
-        let healthy =
-            self.group.queues().filter(|(topic, _)| !topic.is_retry()).count().saturating_sub(self.lagging.len());
-        let stall = format!("the consumer offset has not moved for at least {}", duration(stalled(queue)));
-        let advice = match queue.in_flight {
-            Some(0) => {
-                "No member fetches from the queue. Check the members' logs for failed rebalances and queue locks."
-            }
-            _ => {
-                "A member hangs in the oldest message, or retries it in order. Look at that message and at the \
-                 member's stack. Fix or restart the member, or reset the offset to skip the message."
-            }
-        };
-        let message = CommandLine::new("queryMsgByOffset").option("-t", &topic.name).option("-b", &queue.broker);
-        Some(
-            self.finding(Cause::StuckQueue, Severity::Critical, summary)
-                .evidence(self.queue_lines(&stuck))
-                .evidence([stall])
-                .evidence(
-                    (healthy > 0).then(|| format!("the group keeps up in {}", counted(healthy as u64, "other queue"))),
-                )
-                .advice(advice)
-                .commands([message.option("-i", queue.queue_id).option("-o", oldest(queue))])
-                .commands([self.command("consumerStatus").flag("-s")]),
-        )
-    }
-
-    /// The other members of a shared queue continue, so the queue's offsets do not show a stuck one.
-    fn stuck_members(&self) -> Option<Finding> {
-        let is_stuck = |(_, throttle): &&(String, Throttle)| {
-            throttle.key == CONSUME_INFLIGHT && Duration::from_millis(throttle.age) >= self.max_lag
-        };
-        let stuck = Vec::from_iter(self.group.throttles.iter().flatten().filter(is_stuck));
-        let longest = duration(Duration::from_millis(stuck.iter().map(|(_, throttle)| throttle.age).max()?));
-        let messages = counted(stuck.iter().map(|(_, throttle)| throttle.count).sum(), "message");
-        let line = |(broker, throttle): &&(String, Throttle)| {
-            let name = self.member_name(throttle);
-            let topic = throttle.topic.as_deref().unwrap_or_default();
-            format!("on {broker} the member {name} holds {} of a queue of {topic}", counted(throttle.count, "message"))
-        };
-        let summary = format!("Members hold {messages} of shared queues, and have committed none for up to {longest}.");
-        Some(
-            self.finding(Cause::StuckQueue, Severity::Warning, summary)
-                .evidence(stuck.iter().map(line))
-                .advice(
-                    "A listener hangs or is slow in one of them, while other members and threads continue. Look at the \
-                     member's stack, and fix or restart it. Its messages return when it stops, or after the group's \
-                     consumeTimeoutMinute.",
-                )
-                .commands([self.command("consumerStatus").flag("-s")]),
         )
     }
 
@@ -568,10 +507,6 @@ fn name(topic: &GroupTopic, queue: &QueueState) -> String {
         ..0 => format!("{} (lite topics) on {}", topic.name, queue.broker),
         id => format!("{} queue {id} on {}", topic.name, queue.broker),
     }
-}
-
-fn oldest(queue: &QueueState) -> u64 {
-    queue.oldest_offset.unwrap_or(queue.consumer_offset)
 }
 
 /// `a, b, c and 7 more`.

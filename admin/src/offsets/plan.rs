@@ -90,7 +90,7 @@ impl Reset {
                 let brokers: Vec<_> = brokers.into_iter().collect();
                 let line = |QueueOffset { queue, offset }: &QueueOffset| {
                     let master = brokers.iter().find(|broker| broker.name == queue.broker && broker.is_master())?;
-                    let line = start("resetOffsetByTime").option("-s", "now").option("-b", &master.address);
+                    let line = start("resetOffsetByTime").option("-b", &master.address);
                     Some(line.option("-q", queue.queue_id).option("-o", offset))
                 };
                 offsets.iter().filter_map(line).collect()

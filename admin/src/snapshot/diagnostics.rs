@@ -1,6 +1,6 @@
 //! The client of GET_DIAGNOSTICS, which Java brokers do not have.
 
-use remoting::body::diagnostics::{Denial, Diagnostics, KeyReport, Part, Throttle};
+use remoting::body::diagnostics::{Denial, Diagnostics, KeyReport, Part, Throttle, WAITING_RESETS_FIELD};
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::Serialize;
 
@@ -64,6 +64,9 @@ impl Admin {
         after: Option<&str>,
     ) -> Result<Option<Diagnostics>, Error> {
         let mut request = Command::request(RequestCode::GET_DIAGNOSTICS).field("part", part.name());
+        if part == Part::Groups {
+            request = request.field(WAITING_RESETS_FIELD, true);
+        }
         for (name, value) in [("consumerGroup", group), ("after", after)] {
             if let Some(value) = value {
                 request = request.field(name, value);

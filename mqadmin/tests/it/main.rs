@@ -15,6 +15,7 @@ mod old_versions;
 mod plain_acl;
 mod produce;
 mod production;
+mod skip;
 mod stream_jobs;
 mod targets;
 mod time_zones;

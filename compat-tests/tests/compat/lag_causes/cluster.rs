@@ -136,6 +136,17 @@ async fn an_unacknowledged_grpc_message_blocks_only_an_ordered_queue() {
     });
     let expected = [("concurrent", Count::Exact(2), vec![]), ("ordered", Count::Exact(2), vec![Cause::StuckQueue])];
     assert_eq!(states.collect::<Vec<_>>(), expected);
+
+    let skip = |group: &str| format!("skip -g {group} -t orders -b a -q 0 -o 0");
+    assert!(mqadmin.run(&skip("concurrent")).stderr.contains("it pops without order"));
+    mqadmin.text(&skip("ordered"));
+    let receive = receive_request("a", "ordered", "orders");
+    let received = client.collect::<proto::ReceiveMessageResponse>("ReceiveMessage", &receive).await.unwrap();
+    let bodies = received.into_iter().filter_map(|response| match response.content {
+        Some(proto::receive_message_response::Content::Message(message)) => Some(message.body),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(bodies), [&b"two"[..]]);
 }
 
 #[test]

@@ -1,14 +1,13 @@
 //! Resets the offsets of a group.
 
 use admin::offsets::{Direction, NewOffsets, Position, QueueOffset, Reset, ResetPlan};
-use admin::topics::Queue;
+use admin::topics::{Queue, route_topic};
 use serde_json::json;
 use store::lmq::split_lite;
 
-use super::TOPIC;
+use super::{GROUP, TOPIC};
 use crate::{Command, Context, Failure, Opt, Out, java};
 
-const GROUP: Opt = Opt::value("g", "group", "the consumer group").required();
 const FORCE: Opt =
     Opt::value("f", "force", "false keeps offsets from moving forward, only with useServerSideResetOffset=false");
 const PARENT: Opt = Opt::value("c", "cluster", "the cluster or parent topic of the light queue in -t");
@@ -22,11 +21,14 @@ pub(super) const RESET_OFFSET_BY_TIME: Command =
     .options(&[
         GROUP,
         TOPIC,
-        Opt::value("s", "timestamp", "epoch milliseconds, yyyy-MM-dd#HH:mm:ss:SSS, now, or a form like now-15m")
-            .required(),
+        Opt::value(
+            "s",
+            "timestamp",
+            "epoch milliseconds, yyyy-MM-dd#HH:mm:ss:SSS, now, or a form like now-15m; required without -o",
+        ),
         FORCE,
         PARENT,
-        Opt::value("b", "broker", "with -q, the address of the queue's master"),
+        Opt::value("b", "broker", "with -q, the name or address of the queue's broker"),
         Opt::value("q", "queue", "with -b, resets only the queue with this id"),
         Opt::value("o", "offset", "with -b and -q, the new offset, instead of the time"),
         DRY_RUN,
@@ -34,7 +36,10 @@ pub(super) const RESET_OFFSET_BY_TIME: Command =
     .details("Consumers need no restart. Retries have offsets of their own, in the group's retry topic.");
 
 async fn reset_by_time(context: &Context) -> Result<(), Failure> {
-    // With an offset, the required time is only a placeholder.
+    if context.has("o") && !context.has("s") {
+        return reset_queue(context, &request(context, Position::Latest)?, None).await;
+    }
+    // Java's command requires a time, which an offset makes a placeholder.
     let timestamp = if context.has("o") { context.read("s", "a time", admin::time::parse) } else { context.time("s") };
     let timestamp = timestamp?.ok_or_else(|| context.missing("s"))?;
     if !context.has("o") && context.get("s").and_then(admin::time::parse_local).is_some() {
@@ -45,7 +50,7 @@ async fn reset_by_time(context: &Context) -> Result<(), Failure> {
     let Reset { group, topic, .. } = &reset;
     let time = format!("timestamp(string)[{}], timestamp(long)[{timestamp}]", context.required("s")?);
     if ["b", "q", "o"].iter().any(|key| context.has(key)) {
-        return reset_queue(context, &reset, &time).await;
+        return reset_queue(context, &reset, Some(&time)).await;
     }
     let force = context.boolean("f")?.unwrap_or(true);
     let rest = format!("[{group}], topic[{topic}], force[{force}], {time}");
@@ -62,15 +67,16 @@ async fn reset_by_time(context: &Context) -> Result<(), Failure> {
 
 async fn reset_queue(
     context: &Context,
-    Reset { group, topic, position, .. }: &Reset,
-    time: &str,
+    Reset { group, topic, position, parent }: &Reset,
+    time: Option<&str>,
 ) -> Result<(), Failure> {
-    let (Some(address), Some(id)) = (context.get("b"), context.parse("q")?) else {
+    let (Some(broker), Some(id)) = (context.get("b"), context.parse("q")?) else {
         return Err(Failure::usage(
             "to reset one queue, pass both -b and -q; to reset all, pass none of -b, -q and -o",
         ));
     };
     let admin = context.admin()?;
+    let address = &admin.master_address(route_topic(topic, parent.as_deref()), broker).await?;
     let queue = Queue::new(topic, "", id);
     let offset = match context.parse("o")? {
         Some(offset) => offset,
@@ -83,7 +89,8 @@ async fn reset_queue(
     admin.reset_queue(address, group, &QueueOffset { queue, offset }).await?;
     context.emit(&result, |out| {
         out!(out, "start reset consumer offset by specified, ");
-        outln!(out, "group[{group}], topic[{topic}], queueId[{id}], broker[{address}], {time}");
+        let time = time.map(|time| format!(", {time}")).unwrap_or_default();
+        outln!(out, "group[{group}], topic[{topic}], queueId[{id}], broker[{address}]{time}");
         outln!(out, "reset consumer offset to {offset}");
     })
 }
