@@ -3,7 +3,9 @@
 mod consumption;
 mod delete;
 mod details;
+mod queue_reset;
 mod reset;
+mod skip;
 
 use std::collections::HashMap;
 
@@ -24,6 +26,12 @@ pub(crate) const ROUTES: &[Route] = &[
     Route::page("/group", |request| Box::pin(details::group(request))),
     Route::page("/group/stack", |request| Box::pin(details::stack(request))),
     Route::destructive("/group/reset", |it| Box::pin(reset::preview(it)), |it| Box::pin(reset::apply(it))),
+    Route::destructive(
+        "/group/reset-queue",
+        |it| Box::pin(queue_reset::preview(it)),
+        |it| Box::pin(queue_reset::apply(it)),
+    ),
+    Route::destructive("/group/skip", |it| Box::pin(skip::preview(it)), |it| Box::pin(skip::apply(it))),
     Route::destructive(
         "/group/consumption",
         |it| Box::pin(consumption::preview(it)),

@@ -9,7 +9,7 @@ use admin::snapshot::{Count, GroupDetails, GroupState, Mode, QueueDetails};
 use maud::{Markup, html};
 use remoting::body::diagnostics::MemberReport;
 
-use super::{consumption, dead_letters, incomplete, lag_time, rate, reset, status};
+use super::{consumption, dead_letters, incomplete, lag_time, queue_reset, rate, reset, skip, status};
 use crate::pages::findings;
 use crate::request::Request;
 use crate::response::{Failure, Response};
@@ -23,14 +23,15 @@ pub(super) async fn group(request: &Request) -> Result<Response, Failure> {
     let (name, sample) = (request.required("name")?, request.sample().await?);
     let group = find(&sample, name)?;
     let tabs = Tabs::new(request, Url::group(name), TABS);
+    let is_own = |finding: &&Finding| matches!(&finding.subject, Subject::Group { name: other } if other == name);
+    let own: Vec<_> = sample.findings.iter().filter(is_own).collect();
     let tab = match tabs.selected {
         "members" => members(request, group),
         "consumption" => consumption::tab(request, name).await?,
+        "reset" if request.get("queue").is_some() => queue_reset::form(request, name)?,
         "reset" => reset::form(request, group),
-        _ => queues(request, name, &request.admin().group_details(&sample.snapshot, group).await),
+        _ => queues(request, name, &request.admin().group_details(&sample.snapshot, group).await, &own),
     };
-    let is_own = |finding: &&Finding| matches!(&finding.subject, Subject::Group { name: other } if other == name);
-    let own: Vec<_> = sample.findings.iter().filter(is_own).collect();
     let lag = chart::Series { label: "Messages", tone: Tone::Info, points: sample.series(Series::GroupLag(name)) };
     let [input, output] = [Series::GroupInput(name), Series::GroupOutput(name)].map(|series| sample.series(series));
     let body = html! {
@@ -94,7 +95,7 @@ fn tiles(sample: &Sample, group: &GroupState) -> Markup {
     }
 }
 
-fn queues(request: &Request, group: &str, details: &GroupDetails) -> Markup {
+fn queues(request: &Request, group: &str, details: &GroupDetails, findings: &[&Finding]) -> Markup {
     type Row<'a> = &'a QueueDetails;
     let largest = details.queues.iter().map(|queue| queue.state.lag).max().unwrap_or_default().max(1);
     let name = |queue: &Row| {
@@ -102,6 +103,7 @@ fn queues(request: &Request, group: &str, details: &GroupDetails) -> Markup {
         html! {
             (ui::link(Url::topic(&queue.topic), &queue.topic))
             p.summary.nowrap { (queue.state.broker) " · queue " (id) }
+            @if let Some(button) = skip::button(request, group, queue, findings) { (button) }
         }
     };
     let owners = |queue: &Row| match (queue.owners.as_slice(), details.unknown_members.is_empty()) {
@@ -114,6 +116,7 @@ fn queues(request: &Request, group: &str, details: &GroupDetails) -> Markup {
         let share = queue.state.lag as f64 / largest as f64;
         html! { div.inline { (format::count(queue.state.lag)) (ui::meter(Tone::Info, share)) } }
     };
+    let reset = |queue: &Row| html! { @if queue.state.queue_id >= 0 { (queue_reset::link(group, queue)) } };
     Table::new(&details.queues)
         .search("Search topics", |queue| &queue.topic)
         .column(Column::text("Queue", name).sort_by_text(|queue| &queue.topic))
@@ -122,6 +125,7 @@ fn queues(request: &Request, group: &str, details: &GroupDetails) -> Markup {
         .column(Column::number("End offset", |queue: &Row| format::count(queue.state.max_offset)).optional())
         .column(Column::number("Lag", lag).sort_by(|queue| queue.state.lag))
         .column(Column::number("Oldest unconsumed", |queue: &Row| oldest(queue)).sort_by(|queue| queue.state.lag_time))
+        .column(Column::number("Offset", reset))
         .sorted_by("Lag")
         .empty(ui::empty(Icon::TOPICS, "No queues", "The group has no offsets on the brokers that have reported."))
         .render(request)

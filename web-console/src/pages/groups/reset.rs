@@ -35,7 +35,10 @@ pub(super) fn form(request: &Request, group: &GroupState) -> Markup {
 }
 
 pub(super) async fn preview(request: &Request) -> Result<Preview, Failure> {
-    let reset = read(request)?;
+    preview_of(request, read(request)?).await
+}
+
+pub(super) async fn preview_of(request: &Request, reset: Reset) -> Result<Preview, Failure> {
     let planned = request.admin().plan_reset(&reset).await?;
     let commands = commands(request, &planned);
     // A reset of unknown effect is not offered.
@@ -83,7 +86,7 @@ pub(super) async fn apply(request: &Request) -> Result<Done, Failure> {
     Done::new(message, Url::group(&reset.group)).command(commands(request, &applied)).on_brokers(&applied.brokers)
 }
 
-fn read(request: &Request) -> Result<Reset, Failure> {
+pub(super) fn read(request: &Request) -> Result<Reset, Failure> {
     let position = match request.required("position")? {
         "earliest" => Position::Earliest,
         "latest" => Position::Latest,

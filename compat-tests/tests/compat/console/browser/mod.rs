@@ -8,6 +8,7 @@ mod diagnoses;
 mod messages;
 mod screenshots;
 mod servers;
+mod stuck_queue;
 mod topics;
 mod window;
 
