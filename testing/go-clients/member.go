@@ -23,13 +23,14 @@ type member struct {
 	worker   string
 	consumer rocketmq.PushConsumer
 	listener atomic.Value
+	failure  consumer.ConsumeResult
 }
 
 // runMember executes the commands of the standard input until the consumer stops.
 func runMember(name, nameServer, journalPath string) {
 	journal, err := os.OpenFile(journalPath, os.O_APPEND|os.O_WRONLY, 0)
 	must("the journal", err)
-	m := &member{name: name, journal: journal, worker: "-"}
+	m := &member{name: name, journal: journal, worker: "-", failure: consumer.ConsumeRetryLater}
 	m.record("READY", "-")
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		switch words := strings.Split(input.Text(), "\t"); words[0] {
@@ -71,6 +72,9 @@ func (m *member) start(nameServer string, words []string) {
 			options = append(options, consumer.WithConsumeGoroutineNums(value))
 		case "cache":
 			options = append(options, consumer.WithPullThresholdForQueue(int64(value)))
+		case "orderly":
+			options = append(options, consumer.WithConsumerOrder(true), consumer.WithSuspendCurrentQueueTimeMillis(time.Second))
+			m.failure = consumer.SuspendCurrentQueueAMoment
 		case "retries":
 			options = append(options, consumer.WithMaxReconsumeTimes(int32(value)))
 		case "timeoutMinutes":
@@ -95,9 +99,9 @@ func (m *member) consume(_ context.Context, messages ...*primitive.MessageExt) (
 		os.Exit(1)
 	}
 	behavior := m.listener.Load().(string)
-	if behavior == "fail" || behavior == "fail-first" && messages[0].ReconsumeTimes == 0 {
+	if strings.HasPrefix(body, "refused") || behavior == "fail" || behavior == "fail-first" && messages[0].ReconsumeTimes == 0 {
 		m.record("REJECTED", body)
-		return consumer.ConsumeRetryLater, nil
+		return m.failure, nil
 	}
 	if behavior == "hang" || behavior == "hang-once" && m.listener.CompareAndSwap(behavior, "hangs-in-one") {
 		m.record("HUNG", body)

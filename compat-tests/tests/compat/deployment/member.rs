@@ -11,7 +11,8 @@
 //!   A Go process has one worker, and no other consumer.
 //! - `listener ID LISTENER` changes a worker's listener. That is the milliseconds for each message, `fail`, `fail-first`
 //!   (only a message's first attempt), `hang`, or `hang-once` (only in the next message). A hang lasts until the next change.
-//!   `hang` alone applies to all workers of a JVM. A body that begins with `poison` ends the process.
+//!   `hang` alone applies to all workers of a JVM. A body that begins with `poison` ends the process. One that begins
+//!   with `refused` always fails, and so blocks the queue of a worker with `orderly=1`.
 //! - `suspend ID` and `resume ID` call these methods of a worker.
 //! - `producer GROUP TOPIC` starts the process's transactional producer, and `transaction TOPIC BODY` sends a half message
 //!   with it. The producer commits only those transactions whose body does not begin with the member's name.

@@ -11,6 +11,7 @@ mod differential;
 mod member;
 mod one_cpu;
 mod plan;
+mod poison;
 mod producer;
 mod report;
 mod run;

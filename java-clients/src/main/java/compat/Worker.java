@@ -10,14 +10,16 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiConsumer;
 import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
 import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
+import org.apache.rocketmq.client.consumer.listener.ConsumeOrderlyStatus;
 import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
+import org.apache.rocketmq.client.consumer.listener.MessageListenerOrderly;
 import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.client.impl.MQClientManager;
 import org.apache.rocketmq.client.impl.factory.MQClientInstance;
 import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
 import org.apache.rocketmq.common.message.MessageExt;
 
-/** A concurrent push consumer of a {@link Member}. The test can change its listener while it runs. */
+/** A push consumer of a {@link Member}. The test can change its listener while it runs. */
 final class Worker implements AutoCloseable {
     private static final long POLL_MILLIS = 100;
     private static final Timer REBALANCES = new Timer(true);
@@ -60,7 +62,13 @@ final class Worker implements AutoCloseable {
             consumer.subscribe(parts[0], parts.length > 1 ? parts[1] : "*");
         }
         listen(words[4]);
-        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> consume(messages.get(0)));
+        if (option("orderly", 0) == 1) {
+            consumer.registerMessageListener((MessageListenerOrderly) (messages, context) ->
+                consume(messages.get(0)) == ConsumeConcurrentlyStatus.CONSUME_SUCCESS
+                    ? ConsumeOrderlyStatus.SUCCESS : ConsumeOrderlyStatus.SUSPEND_CURRENT_QUEUE_A_MOMENT);
+        } else {
+            consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> consume(messages.get(0)));
+        }
     }
 
     void start() throws MQClientException {
@@ -100,7 +108,7 @@ final class Worker implements AutoCloseable {
             Runtime.getRuntime().halt(1);
         }
         String behavior = listener.get();
-        if (behavior.equals("fail") || behavior.equals("fail-first") && message.getReconsumeTimes() == 0) {
+        if (body.startsWith("refused") || behavior.equals("fail") || behavior.equals("fail-first") && message.getReconsumeTimes() == 0) {
             journal.accept("REJECTED", body);
             return ConsumeConcurrentlyStatus.RECONSUME_LATER;
         }
