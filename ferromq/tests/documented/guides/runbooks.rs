@@ -15,7 +15,8 @@ struct Runbook {
 }
 
 /// They run in this order. The last one removes machine 3.
-const SECTIONS: [Runbook; 5] = [
+const SECTIONS: [Runbook; 6] = [
+    Runbook { heading: "Skip a poison message", prepare: stop_at_message, verify: assert_one_dead_letter },
     Runbook { heading: "The disk fills", prepare: flood_topic, verify: assert_quota_can_be_removed },
     Runbook { heading: "Reset a forgotten password", prepare: forget_password, verify: assert_old_password_fails },
     Runbook { heading: "Renew a certificate", prepare: keep_old_certificate, verify: assert_new_certificate },
@@ -44,6 +45,21 @@ pub(super) fn follow_all(network: &mut Network, rounds: usize) {
         (runbook.verify)(network);
         network.close_terminals();
     }
+}
+
+fn stop_at_message(network: &mut Network) {
+    let script = "mqadmin updateTopic -c DefaultCluster -t invoices -r 1 -w 1
+mqadmin updateSubGroup -c DefaultCluster -g mailer
+until mqadmin topicRoute -t invoices; do sleep 0.2; done
+seq 0 7 | while read number; do echo invoice-$number | mqadmin produce -t invoices; done
+mqadmin resetOffsetByTime -g mailer -t invoices -b broker-a -q 0 -o 5";
+    network.run_ok(1, script);
+}
+
+fn assert_one_dead_letter(network: &mut Network) {
+    network.run_ok(1, "until [ \"$(mqadmin tail -t %DLQ%mailer --raw)\" = invoice-5 ]; do sleep 0.2; done");
+    network.run_ok(1, "mqadmin deleteSubGroup -c DefaultCluster -g mailer -r true");
+    network.run_ok(1, "mqadmin deleteTopic -c DefaultCluster -t invoices");
 }
 
 fn flood_topic(network: &mut Network) {
