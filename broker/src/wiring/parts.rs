@@ -325,6 +325,7 @@ impl Parts {
                 offsets: self.offsets.clone(),
                 popper: self.popper.clone(),
                 routes: self.routes.clone(),
+                layouts: self.layout_sync().clone(),
                 store: self.store.clone(),
                 stats: self.stats.clone(),
             })

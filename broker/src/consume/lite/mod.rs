@@ -46,6 +46,7 @@ pub(crate) use self::receive::{Consumer, Pop};
 use self::state::{RoleState, State};
 pub(crate) use self::subscriptions::Origin;
 use crate::base::identity::Identity;
+use crate::cluster::namesrv_link::layout_sync::LayoutSync;
 use crate::cluster::namesrv_link::routes::TopicRoutes;
 use crate::consume::long_polling::LongPolling;
 use crate::consume::pop::Popper;
@@ -67,6 +68,7 @@ pub(crate) struct LiteParts {
     pub(crate) offsets: Arc<Offsets>,
     pub(crate) popper: Arc<Popper>,
     pub(crate) routes: Arc<TopicRoutes>,
+    pub(crate) layouts: Arc<LayoutSync>,
     pub(crate) store: Arc<Store>,
     pub(crate) stats: Arc<Stats>,
 }

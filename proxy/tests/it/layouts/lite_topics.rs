@@ -1,14 +1,17 @@
-//! Lite topics in the databases of two brokers, for users with the least permissions.
+//! Lite topics on two brokers, across restarts.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use grpc::proto::{self, Code};
 use grpc_client::Client;
+use remoting::RequestCode;
 use serde_json::json;
-use test_cluster::requests::{create_group, create_topic, message};
+use test_cluster::Builder;
+use test_cluster::requests::{create_group, create_topic, message, request};
 use test_support::http_get;
 
 use super::site::{Layout, Site, broker_name, two_masters};
+use crate::requests::wipe_write_permission;
 use crate::sdk::*;
 
 const WRITER: (&str, &str) = ("writer", "secret");
@@ -130,4 +133,95 @@ async fn they_keep_their_broker_order_and_offsets_across_restarts_and_a_lost_dat
         let output = site.mqadmin().exits(1, &format!("resetOffsetByTime -c C1 -g G -t {topic} -s 0")).await;
         assert!(output.stderr.contains(error), "{}", output.stderr);
     }
+}
+
+/// Starts a proxy and brokers that have only the group `G`.
+async fn start_with_group(builder: Builder) -> Site {
+    let builder = builder.key("enableLmq", true).key("enableMultiDispatch", true);
+    let site = Site::start(Layout::Proxy, builder, json!({})).await;
+    for broker in site.all() {
+        site.client(broker).ok(create_group("G", r#","attributes":{"+lite.bind.topic":"L"}"#)).await;
+    }
+    site
+}
+
+/// Waits for a message of each lite topic, without repeating the subscription.
+async fn receive_from_each(site: &Site, client: &Client) {
+    let mut missing = BTreeSet::from_iter(names());
+    let receive_some = async || {
+        for broker in site.all() {
+            let mut request = receive_request(&broker_name(broker), "G", "L");
+            request.long_polling_timeout = Some(Default::default());
+            for message in receive(client, &request).await.1 {
+                missing.remove(&body(&message));
+            }
+        }
+        missing.is_empty().then_some(())
+    };
+    site.wait("a message of each lite topic", receive_some).await;
+}
+
+/// The first broker leaves some subscriptions to the second. So it must not get their messages while the second restarts.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_keeps_its_broker_through_a_restart_before_the_first_send() {
+    // The brokers cannot tell each other of the topic, which they would otherwise do within a moment.
+    let mut site = start_with_group(two_masters().key("haAddresses", "127.0.0.2")).await;
+    let parent = create_topic("L", 1).field("attributes", "+message.type=LITE");
+    site.create_topic(parent.clone(), [0]).await;
+    let has_layout = async || site.store(0).join("config/queueLayouts.json").exists().then_some(());
+    site.wait("the layout of the first broker", has_layout).await;
+    site.create_topic(parent, [1]).await;
+    let client = site.connect(0, "c1").await;
+    site.wait_for_route(&client, "L", 2).await;
+    assert_eq!(subscribe(&client).await, Code::Ok);
+
+    site.broker(1).stop().await;
+    site.wait_for_route(&client, "L", 1).await;
+    let mut rejected = Vec::new();
+    for name in names() {
+        if code(&try_send(&client, lite_message("L", &name, &name)).await.status) != Code::Ok {
+            rejected.push(name);
+        }
+    }
+    assert!(!rejected.is_empty(), "the first broker has taken the lite topics of the second");
+    site.broker(1).start().await;
+    for name in rejected {
+        site.send_eventually(&client, lite_message("L", &name, &name)).await;
+    }
+    receive_from_each(&site, &client).await;
+}
+
+/// A restarted broker serves clients before it has registered, so the route that it caches may not have its queues. The
+/// test gets such a route from a name server that has wiped the broker's write permission.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_broker_accepts_its_subscriptions_although_its_route_lacks_it() {
+    let mut site = start_with_group(two_masters()).await;
+    // With this attribute the saved queue layout does not make up for the route.
+    let parent = create_topic("L", 1).field("attributes", "+message.type=LITE,+order.failover.brokers=*");
+    site.create_topic(parent, site.groups()).await;
+    let client = site.connect(0, "c1").await;
+    site.wait_for_route(&client, "L", 2).await;
+    assert_eq!(subscribe(&client).await, Code::Ok);
+
+    site.proxy.as_mut().unwrap().freeze();
+    site.broker(1).restart().await;
+    let (name_server, restarted) = (site.name_server_client(), site.client(1));
+    name_server.ok(wipe_write_permission("bk2")).await;
+    restarted.ok(request(RequestCode::GET_LITE_TOPIC_INFO, &[("parentTopic", "L"), ("liteTopic", "n0")])).await;
+    name_server.ok(request(RequestCode::ADD_WRITE_PERM_OF_BROKER, &[("brokerName", "bk2")])).await;
+    site.proxy.as_mut().unwrap().resume();
+    // The proxy repeats the heartbeat and then the subscription. A send would create the lite topic's queue first.
+    let client_info = [("parentTopic", "L"), ("group", "G"), ("clientId", "c1")];
+    let has_subscription = async || {
+        let info = restarted.call(request(RequestCode::GET_LITE_CLIENT_INFO, &client_info)).await;
+        let info: serde_json::Value = serde_json::from_slice(&info.body).ok()?;
+        (info["liteTopicCount"].as_i64()? > 0).then_some(())
+    };
+    site.wait("the restored subscription", has_subscription).await;
+
+    site.wait_for_route(&client, "L", 2).await;
+    for name in names() {
+        site.send_eventually(&client, lite_message("L", &name, &name)).await;
+    }
+    receive_from_each(&site, &client).await;
 }
