@@ -77,6 +77,10 @@ impl Backend for CheckedBackend {
         self.remote.broker(name, topic)
     }
 
+    fn broker_names(&self) -> BoxFuture<'_, Vec<String>> {
+        self.remote.broker_names()
+    }
+
     fn master_status<'a>(&'a self, topic: &'a str, broker: &'a BrokerRoute) -> BoxFuture<'a, MasterStatus> {
         self.remote.master_status(topic, broker)
     }

@@ -5,6 +5,7 @@
 
 mod consume;
 mod handle;
+mod missing_stream;
 mod route;
 
 use std::pin::Pin;
@@ -20,6 +21,8 @@ use remoting::{Command, Reply};
 
 pub use consume::{Delivery, Filter, FilterKind, Lease, Receive, ReceiveId, ReceiveMode, Record, Redelivery, Renewal};
 pub use handle::{ReceiptHandle, TopicKind};
+#[doc(hidden)]
+pub use missing_stream::MissingStream;
 pub use remoting::sharding::queue_of_sharding_key;
 pub use route::{BrokerRoute, ShardedRoute, TopicRoute, TopicType, WriteQueue};
 #[doc(hidden)]
@@ -60,6 +63,12 @@ pub trait Backend: Send + Sync + 'static {
     /// The broker with this name. `topic` is one that it has, by which an unknown name is looked up.
     fn broker<'a>(&'a self, name: &'a str, topic: &'a str) -> Pending<'a, Arc<dyn Broker>>;
 
+    /// The names of all brokers that the name servers list.
+    #[doc(hidden)]
+    fn broker_names(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async { Vec::new() })
+    }
+
     /// The status of the master of a broker in the route of `topic`. It takes at most a second.
     #[doc(hidden)]
     fn master_status<'a>(&'a self, _topic: &'a str, _broker: &'a BrokerRoute) -> BoxFuture<'a, MasterStatus> {
@@ -78,6 +87,12 @@ pub trait Backend: Send + Sync + 'static {
     /// Whether this is an address of that broker for clients in another network.
     #[doc(hidden)]
     fn is_listener_address(&self, _host: &str, _port: i32) -> bool {
+        false
+    }
+
+    /// Whether that broker's security settings let it forward every call to other brokers.
+    #[doc(hidden)]
+    fn forwards_all_calls(&self) -> bool {
         false
     }
 

@@ -460,6 +460,13 @@ impl Backend for Remote {
         Box::pin(async move { Ok(self.find(name).await? as Arc<dyn Broker>) })
     }
 
+    fn broker_names(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async {
+            let cluster = self.cluster().await.unwrap_or_default();
+            cluster.broker_addr_table.keys().cloned().collect()
+        })
+    }
+
     fn master_status<'a>(&'a self, topic: &'a str, broker: &'a BrokerRoute) -> BoxFuture<'a, MasterStatus> {
         Box::pin(async move {
             match broker.addresses.get(&0) {

@@ -11,13 +11,14 @@ use auth::{Action, Need, ResourceKind};
 use config::member_groups::MemberId;
 use futures_util::future::join_all;
 use remoting::body::fastjson;
+use remoting::body::heartbeat::HeartbeatData;
 use remoting::{Command, RequestCode};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::relay::Relay;
 use super::sessions::{Link, Membership, Profile, Session};
-use super::{Service, lite, millis, validate};
-use crate::backend::{Access, Broker, TopicRoute};
+use super::{Service, go_sdk, lite, millis, validate};
+use crate::backend::{Access, Broker, MissingStream, TopicRoute};
 use crate::proto::{ClientType, Code, Resource, Status};
 use crate::remote::pop::confirming;
 use crate::{Caller, Error, proto};
@@ -127,22 +128,19 @@ impl Service {
     /// Sends a heartbeat to every broker of a session. It fails only if none accepts it.
     pub(super) async fn register_everywhere(&self, caller: &Caller, session: &Arc<Session>) -> Result<(), Error> {
         let profile = session.profile();
-        if profile.is_empty() {
+        let has_unknown_topics =
+            go_sdk::missing_stream(caller, session, &profile) == Some(MissingStream::UnknownTopics);
+        if profile.is_empty() && !has_unknown_topics {
             return Ok(());
         }
         if let Some(local) = self.backend.local() {
             self.link(caller, session, &local)?;
         }
-        let is_member = profile.groups.iter().any(|membership| membership.member.is_some());
-        let all_routes = self.direct_broker().is_none();
-        if all_routes || is_member {
-            // A member group starts at its first heartbeat. A client calls the brokers of a route itself, unless the route
-            // has only one.
-            let is_linked = |route: &TopicRoute| all_routes || route.brokers.len() == 1;
-            // A broker that is not found now is linked by a later heartbeat or on first use.
-            let _ =
-                tokio::time::timeout(ROUTE_TIMEOUT, self.link_by_routes(caller, session, &profile, is_linked)).await;
-        }
+        // A broker that is not found now is linked by a later heartbeat or on first use.
+        let _ = match has_unknown_topics {
+            true => timeout(ROUTE_TIMEOUT, self.link_to_all_brokers(caller, session)).await,
+            false => timeout(ROUTE_TIMEOUT, self.link_by_routes(caller, session, &profile)).await,
+        };
         let links = session.live_links(millis(self.config.channel_expired_timeout));
         let results = join_all(links.iter().map(|link| register(caller, session, &profile, link))).await;
         for (link, result) in links.iter().zip(&results) {
@@ -154,16 +152,19 @@ impl Service {
         results.into_iter().reduce(Result::or).unwrap_or(Ok(()))
     }
 
-    async fn link_by_routes(
-        &self,
-        caller: &Caller,
-        session: &Arc<Session>,
-        profile: &Profile,
-        is_linked: impl Fn(&TopicRoute) -> bool,
-    ) {
+    /// Links a session to those brokers of its topics that the client does not call itself.
+    async fn link_by_routes(&self, caller: &Caller, session: &Arc<Session>, profile: &Profile) {
+        let is_member = profile.groups.iter().any(|membership| membership.member.is_some());
         let mut seen = BTreeSet::new();
         for topic in profile.all_topics() {
-            let Some(route) = self.backend.route(topic).await.ok().filter(|route| is_linked(route)) else { continue };
+            let serves_all_brokers = self.direct_broker().is_none() || self.relays(caller, topic);
+            if !serves_all_brokers && !is_member {
+                continue;
+            }
+            // A member group starts at its first heartbeat. A client calls the brokers of a route itself, unless the route
+            // has only one.
+            let is_linked = |route: &Arc<TopicRoute>| serves_all_brokers || route.brokers.len() == 1;
+            let Some(route) = self.backend.route(topic).await.ok().filter(is_linked) else { continue };
             for name in route.brokers.iter().map(|broker| &broker.name) {
                 if seen.insert(name.clone())
                     && let Ok(broker) = self.backend.broker(name, topic).await
@@ -189,7 +190,12 @@ impl Service {
         Ok(link)
     }
 
-    fn link(&self, caller: &Caller, session: &Arc<Session>, broker: &Arc<dyn Broker>) -> Result<Link, Error> {
+    pub(super) fn link(
+        &self,
+        caller: &Caller,
+        session: &Arc<Session>,
+        broker: &Arc<dyn Broker>,
+    ) -> Result<Link, Error> {
         session
             .link(broker.name(), || broker.connect(caller, Arc::new(Relay::new(session, caller, self.config.clone()))))
     }
@@ -198,11 +204,19 @@ impl Service {
 async fn register(caller: &Caller, session: &Session, profile: &Profile, link: &Link) -> Result<(), Error> {
     let receipts = session.receipts_for_heartbeat(&link.broker);
     let confirmed: Vec<_> = receipts.iter().map(|receipt| receipt.id).collect();
-    for heartbeat in profile.heartbeats(&session.id) {
+    let missing_stream = go_sdk::missing_stream(caller, session, profile);
+    let mut heartbeats = profile.heartbeats(&session.id);
+    if heartbeats.is_empty() && missing_stream.is_some() {
+        heartbeats.push(HeartbeatData { client_id: Some(session.id.to_string()), ..HeartbeatData::default() });
+    }
+    for heartbeat in heartbeats {
         let body =
             fastjson::to_vec(&heartbeat).map_err(|error| Error::new(Code::InternalServerError, error.to_string()))?;
         let request = Command { language: caller.language(), ..Command::request(RequestCode::HEART_BEAT) };
-        let request = confirming(request.field("protocol", "grpc").body(body), &confirmed);
+        let mut request = confirming(request.field("protocol", "grpc").body(body), &confirmed);
+        if let Some(missing) = missing_stream {
+            request = request.field(MissingStream::FIELD, missing.name());
+        }
         if let Err(error) = link.connection.call(caller, request, REGISTRATION_TIMEOUT).await.and_then(Error::check) {
             tracing::debug!(client = &*session.id, broker = &*link.broker, %error, "a gRPC client was not registered");
             receipts.into_iter().for_each(|receipt| session.add_receipt(receipt));

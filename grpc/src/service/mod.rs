@@ -3,6 +3,7 @@
 mod ack;
 mod clients;
 mod dead_letter;
+mod go_sdk;
 mod groups;
 mod handle_notes;
 mod lite;

@@ -116,7 +116,9 @@ impl Service {
             !is_only_this || dialled.addresses.len() != 1 || self.backend.is_slave()
         });
         // A client in another network cannot reach the brokers' own addresses.
-        if !is_direct || dialled.addresses.iter().any(|it| self.backend.is_listener_address(&it.host, it.port)) {
+        let is_other_network =
+            || dialled.addresses.iter().any(|it| self.backend.is_listener_address(&it.host, it.port));
+        if !is_direct || is_other_network() || self.decide_to_relay(caller, topic, route).await {
             return vec![None; route.brokers.len()];
         }
         join_all(route.brokers.iter().map(|broker| self.master_endpoints(caller, topic, broker))).await

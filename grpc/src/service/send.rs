@@ -123,7 +123,7 @@ impl Service {
         let (name, queue_id) = match first.sharding_key.zip(sharded) {
             Some((key, sharded)) => sharded.queue(key)?,
             None => {
-                let local = has_choice.then(|| self.direct_broker()).flatten();
+                let local = (has_choice && !self.relays(caller, topic)).then(|| self.direct_broker()).flatten();
                 let queue = self.queue_selector.next(topic, route, local.as_ref().map(|broker| &**broker.name()));
                 let queue = queue.ok_or_else(|| Error::new(Code::Forbidden, "no writable queue"))?;
                 (&*route.brokers[queue.broker].name, queue.id)

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 pub(super) use self::outbox::Commands;
 pub(super) use self::profile::{MAX_PROFILE_SIZE, Membership, Profile, Subscription};
 pub(super) use self::receipts::{Origin, Receipt};
-pub(super) use self::session::{Link, Session};
+pub(super) use self::session::{Link, Session, StreamState};
 use crate::proto::Code;
 use crate::{Caller, Error};
 

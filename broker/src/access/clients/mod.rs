@@ -6,6 +6,7 @@ mod consumers;
 mod housekeeping;
 mod lock_handover;
 mod locks;
+mod missing_streams;
 mod producers;
 mod reported;
 mod revocation;

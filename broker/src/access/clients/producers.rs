@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use config::{BrokerConfig, Live};
+use grpc::backend::MissingStream;
 use parking_lot::RwLock;
 use remoting::server::ConnHandle;
 
+use super::missing_streams::MissingStreams;
 use super::transaction_topics::TransactionTopics;
 use super::{Client, Member, TransactionCheck};
 use crate::base::limits::{self, LimitExceeded, MEMBERS, Reservation};
@@ -19,6 +21,7 @@ pub struct Producers {
     /// Selects the members of a group in turn for [`Producers::available`].
     turn: AtomicUsize,
     pub(crate) transaction_topics: TransactionTopics,
+    pub(crate) missing_streams: MissingStreams,
 }
 
 #[derive(Default)]
@@ -54,6 +57,7 @@ impl Producers {
             table: RwLock::default(),
             turn: AtomicUsize::new(0),
             transaction_topics: TransactionTopics::default(),
+            missing_streams: MissingStreams::default(),
         }
     }
 
@@ -99,6 +103,7 @@ impl Producers {
     /// Removes a closed connection from all its groups.
     pub fn closed(&self, conn: &ConnHandle) {
         self.transaction_topics.remove(conn);
+        self.missing_streams.remove(conn);
         let mut table = self.table.write();
         let Some(connection) = table.by_conn.get_mut(&conn.id()) else { return };
         for group in std::mem::take(&mut connection.groups).into_keys() {
@@ -155,7 +160,18 @@ impl Producers {
         check: &TransactionCheck<'_>,
         is_suitable: impl Fn(&Client) -> bool,
     ) -> Option<ConnHandle> {
-        self.transaction_topics.choose(self.table.read().candidates(group, is_suitable), check).cloned()
+        let can_be_asked = |client: &Client| !self.missing_streams.contains(&client.conn) && is_suitable(client);
+        self.transaction_topics.choose(self.table.read().candidates(group, can_be_asked), check).cloned()
+    }
+
+    /// Whether a suitable gRPC producer of a topic is alive, and will be able to get transaction checks soon.
+    pub(crate) fn expects_stream(&self, topic: &str, is_suitable: impl Fn(&Client) -> bool) -> bool {
+        let table = self.table.read();
+        // The group of a gRPC producer has the name of its topic.
+        let is_member = |client: &Client| table.groups.get(topic).is_some_and(|it| it.contains_key(&client.conn.id()));
+        self.missing_streams.expects(|client, missing| {
+            (missing == MissingStream::UnknownTopics || is_member(client)) && is_suitable(client)
+        })
     }
 
     /// The members of a group; `None` if no member is connected.

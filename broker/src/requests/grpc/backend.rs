@@ -119,6 +119,10 @@ impl Backend for BrokerBackend {
         }
     }
 
+    fn broker_names(&self) -> BoxFuture<'_, Vec<String>> {
+        self.others.signed.broker_names()
+    }
+
     fn master_status<'a>(&'a self, topic: &'a str, broker: &'a BrokerRoute) -> BoxFuture<'a, MasterStatus> {
         match broker.name == *self.own.name() && !self.own.master.identity.role.is_slave() {
             true => Box::pin(ready(MasterStatus::Up)),
@@ -136,6 +140,10 @@ impl Backend for BrokerBackend {
 
     fn is_listener_address(&self, host: &str, port: i32) -> bool {
         self.link.is_listener_address(host, port)
+    }
+
+    fn forwards_all_calls(&self) -> bool {
+        self.guard.checks_all_calls_or_none()
     }
 
     fn has_durable_sends(&self) -> bool {

@@ -57,6 +57,12 @@ impl Guard {
         Rpc::ALL.iter().any(|rpc| self.level(*rpc) == Level::Permissions)
     }
 
+    /// Whether the permissions of every call are checked, or nothing is. Otherwise some requests for other brokers are
+    /// unsigned, although those probably check their clients too.
+    pub(super) fn checks_all_calls_or_none(&self) -> bool {
+        !self.users.checks.are_on() || Rpc::ALL.iter().all(|rpc| self.level(*rpc) == Level::Permissions)
+    }
+
     /// Whether a call that the service has accepted was authenticated and authorized.
     pub(super) fn vouches_for(&self, caller: &Caller) -> bool {
         self.level(caller.rpc) == Level::Permissions && !self.principal(caller).has_failed()

@@ -1,7 +1,7 @@
 //! Chooses the queue of an unordered message. The queue that the client names is ignored, as in Java.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::time::{Duration, Instant};
 
 use store::record::java_hash;
@@ -16,6 +16,8 @@ const SLOTS: usize = 1021;
 /// The round-robin positions of topics, and the recent failures of brokers.
 pub(in crate::service) struct QueueSelector {
     positions: Box<[AtomicU32]>,
+    /// By topic: some senders have only this server's endpoint, so they do not spread their sends themselves.
+    is_relayed: Box<[AtomicBool]>,
     /// Milliseconds after `created`; 0 for a healthy broker. The second half is for pairs of a broker and a topic.
     avoided_until: Box<[AtomicU64]>,
     created: Instant,
@@ -25,6 +27,7 @@ impl Default for QueueSelector {
     fn default() -> QueueSelector {
         QueueSelector {
             positions: (0..SLOTS).map(|_| AtomicU32::new(fastrand::u32(..))).collect(),
+            is_relayed: (0..SLOTS).map(|_| AtomicBool::new(false)).collect(),
             avoided_until: (0..2 * SLOTS).map(|_| AtomicU64::new(0)).collect(),
             created: Instant::now(),
         }
@@ -52,6 +55,14 @@ impl QueueSelector {
             let healthy: Vec<WriteQueue> = queues.iter().copied().filter(is_healthy).collect();
             fastrand::choice(healthy).or_else(|| pick(queues))
         })
+    }
+
+    pub(in crate::service) fn set_relayed(&self, topic: &str, is_relayed: bool) {
+        self.is_relayed[slot(topic)].store(is_relayed, Relaxed);
+    }
+
+    pub(in crate::service) fn is_relayed(&self, topic: &str) -> bool {
+        self.is_relayed[slot(topic)].load(Relaxed)
     }
 
     /// Prefers other brokers for a while.

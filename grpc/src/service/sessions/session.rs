@@ -94,6 +94,25 @@ enum Phase {
     Closed,
 }
 
+/// Whether commands can reach a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::service) enum StreamState {
+    /// The client has opened no telemetry stream in this session.
+    NeverOpened,
+    Open,
+    Lost,
+}
+
+impl State {
+    fn stream_state(&self) -> StreamState {
+        match &self.outboxes[..] {
+            [] => StreamState::NeverOpened,
+            outboxes if outboxes.iter().any(Outbox::is_open) => StreamState::Open,
+            _ => StreamState::Lost,
+        }
+    }
+}
+
 /// A client's connection to one broker.
 #[derive(Clone)]
 pub(in crate::service) struct Link {
@@ -182,8 +201,7 @@ impl Session {
 
     pub(super) fn is_expired(&self, now: Instant, timeout: Duration) -> bool {
         let mut state = self.state.lock();
-        let has_lost_stream = !state.outboxes.is_empty() && !state.outboxes.iter().any(Outbox::is_open);
-        if self.was_used.swap(false, Ordering::Relaxed) || !has_lost_stream {
+        if self.was_used.swap(false, Ordering::Relaxed) || state.stream_state() != StreamState::Lost {
             state.last_contact = now;
         }
         match state.phase {
@@ -257,6 +275,10 @@ impl Session {
             state.outboxes.push(outbox);
         }
         commands
+    }
+
+    pub fn stream_state(&self) -> StreamState {
+        self.state.lock().stream_state()
     }
 
     /// Queues a command for the client.

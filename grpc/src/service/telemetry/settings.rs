@@ -12,7 +12,7 @@ use crate::proto::settings::PubSub;
 use crate::proto::{self, ClientType, Code, RetryPolicy, Settings};
 use crate::service::groups::Group;
 use crate::service::sessions::{MAX_PROFILE_SIZE, Membership, Profile, Session, Subscription};
-use crate::service::{Service, millis, validate};
+use crate::service::{Service, go_sdk, millis, validate};
 use crate::{Caller, Error};
 
 impl Service {
@@ -29,7 +29,11 @@ impl Service {
             (Some(PubSub::Subscription(subscription)), Some(membership)) => {
                 let group = self.group_to_join(membership).await?;
                 membership.member = group.member(&session.id);
-                complete_subscription(subscription, &group, &self.config)
+                let retry_policy = complete_subscription(subscription, &group, &self.config);
+                if go_sdk::needs_single_messages(caller, membership.client_type, &group) {
+                    subscription.receive_batch_size = Some(1);
+                }
+                retry_policy
             }
             _ => return Err(Error::new(Code::BadRequest, "there is no publishing or subscription data in settings")),
         });

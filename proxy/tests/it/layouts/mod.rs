@@ -23,6 +23,7 @@ macro_rules! in_every_layout {
 mod broadcast;
 mod decisions;
 mod faults;
+mod go_sdk;
 mod identity;
 mod lite_topics;
 mod model;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use remoting::body::topic::TopicConfig;
 use remoting::header::CheckTransactionState;
+use remoting::server::ConnHandle;
 use store::record::{MessageId, NewRecord, RecordView, Version, sys_flag};
 use store::{Appended, NewMessage};
 
@@ -55,6 +56,15 @@ impl Notes {
     }
 }
 
+/// Who gets the check of a half message.
+enum Recipient {
+    Producer(ConnHandle),
+    /// Only a producer without a telemetry stream could be asked. The check does not count, so that it gets its turn.
+    ExpectedProducer,
+    /// The check counts, so that the transaction of a producer that has gone is given up.
+    Nobody,
+}
+
 impl Checker {
     /// Carries out a verdict.
     pub(super) fn carry_out(&mut self, verdict: Verdict, view: &RecordView<'_>, notes: &mut Notes) -> Forwarded {
@@ -77,7 +87,7 @@ impl Checker {
             return self.hand_over(view, &half);
         }
         self.properties.fill_from(view, &[]);
-        let mut number = itoa::Buffer::new();
+        let (mut number, mut recipient) = (itoa::Buffer::new(), Recipient::Nobody);
         match verdict {
             Verdict::GiveUp => return self.give_up(view, &half, notes),
             Verdict::PutBack if half.prepared_offset.is_none() => {
@@ -85,14 +95,16 @@ impl Checker {
             }
             Verdict::PutBack | Verdict::Wait => {}
             Verdict::Ask => {
-                let times = half.times_checked().saturating_add(1);
+                recipient = self.recipient(view, &half, notes);
+                let counts = !matches!(recipient, Recipient::ExpectedProducer);
+                let times = half.times_checked().saturating_add(counts.into());
                 self.properties.put(Known::CheckTimes, number.format(times).as_bytes());
             }
         }
         let forwarded = self.put(names::HALF_TOPIC, view);
         let Forwarded::Done(Some(appended)) = forwarded else { return forwarded };
         match self.parts.half_states.moved(view.queue_offset(), appended.queue_offset) {
-            State::Open if verdict == Verdict::Ask => self.ask(view, &half, &appended, notes),
+            State::Open if verdict == Verdict::Ask => self.ask(recipient, view, &half, &appended, notes),
             // The commit records the end.
             State::Open | State::Committing => {}
             State::Ended | State::Committed => self.parts.ops.add(0, appended.queue_offset),
@@ -154,12 +166,9 @@ impl Checker {
         forwarded
     }
 
-    /// Asks a producer of the group if one is connected. The attempt counts in any case.
-    fn ask(&mut self, view: &RecordView<'_>, half: &Half<'_>, appended: &Appended, notes: &mut Notes) {
-        let (Some((topic, queue_id)), Some(group)) = (half.destination(), half.group) else {
-            notes.aimless += 1;
-            return;
-        };
+    /// Chooses among the producers of the group.
+    fn recipient(&self, view: &RecordView<'_>, half: &Half<'_>, notes: &Notes) -> Recipient {
+        let (Some((topic, _)), Some(group)) = (half.destination(), half.group) else { return Recipient::Nobody };
         // Everybody can join a group. The request contains the message, so it goes only to those who may send to the
         // topic.
         let is_suitable = |producer: &Client| {
@@ -172,14 +181,37 @@ impl Checker {
             earlier_checks: usize::try_from(half.times_checked()).unwrap_or(0),
             max_checks: usize::try_from(self.parts.config.load().transaction_check_max).unwrap_or(0),
         };
-        let Some(producer) = self.parts.producers.for_transaction_check(group, &check, is_suitable) else {
+        let producers = &self.parts.producers;
+        match producers.for_transaction_check(group, &check, is_suitable) {
+            Some(producer) => Recipient::Producer(producer),
+            None if group == topic && producers.expects_stream(topic, is_suitable) => Recipient::ExpectedProducer,
+            None => Recipient::Nobody,
+        }
+    }
+
+    /// Asks the recipient if it is connected.
+    fn ask(
+        &mut self,
+        recipient: Recipient,
+        view: &RecordView<'_>,
+        half: &Half<'_>,
+        appended: &Appended,
+        notes: &mut Notes,
+    ) {
+        let (Some((topic, queue_id)), Some(group)) = (half.destination(), half.group) else {
+            notes.aimless += 1;
+            return;
+        };
+        let Recipient::Producer(producer) = recipient else {
             notes.unasked += 1;
             if notes.unasked <= LOGGED {
-                tracing::warn!(
-                    group,
-                    topic,
-                    "an open transaction cannot be checked: no producer of its group that may send to the topic is connected"
-                );
+                let reason = match recipient {
+                    Recipient::ExpectedProducer => {
+                        "it waits until a gRPC producer has opened its telemetry stream again"
+                    }
+                    _ => "no producer of its group that may send to the topic is connected",
+                };
+                tracing::warn!(group, topic, "an open transaction cannot be checked: {reason}");
             }
             return;
         };

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use config::member_groups::parent_of;
 use config::{BrokerConfig, Live};
+use grpc::backend::MissingStream;
 use parking_lot::Mutex;
 use remoting::body::heartbeat::{ConsumeType, ConsumerData, HeartbeatData};
 use remoting::body::topic::{FLAG_UNIT_SUB, TopicConfig};
@@ -190,6 +191,9 @@ impl Handler for Heartbeat {
             self.popper.confirm_listed(&data.group_name, &client.id, &cx.request().fields);
             registered(&self.stats.consumer_registrations, start);
         }
+        let missing_stream = cx.request().fields.get(MissingStream::FIELD);
+        let missing_stream = missing_stream.and_then(|name| MissingStream::from_name(&name.to_cow()));
+        self.clients.producers.missing_streams.update(&client, missing_stream);
         for data in &heartbeat.producer_data_set {
             let start = Instant::now();
             exceeded = exceeded.or(self.clients.producers.try_register(&data.group_name, &client, now_millis()).err());

@@ -1,0 +1,90 @@
+//! Prevents the effects of three faults of Apache's Go SDK (5.1.4). The other SDKs see none of this.
+//!
+//! | the SDK | so the service |
+//! | --- | --- |
+//! | repeats a send on the same endpoint, and blocks all its calls while it connects to one that is down | names only the dialled endpoint in routes |
+//! | continues with a batch while a failed ordered message waits for its retry | gives ordered push consumers one message at a time |
+//! | reopens a broken telemetry stream only every five minutes | tells brokers that the producer cannot get transaction checks |
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use remoting::Language;
+
+use super::Service;
+use super::groups::Group;
+use super::sessions::{Profile, Session, StreamState};
+use crate::Caller;
+use crate::backend::{BrokerRoute, GrpcPort, MasterStatus, MissingStream, TopicRoute};
+use crate::proto::ClientType;
+
+fn is_go_sdk(caller: &Caller) -> bool {
+    caller.language() == Language::GO
+}
+
+impl Service {
+    /// Decides whether the caller's route names only the dialled endpoint, and remembers that for its other calls.
+    ///
+    /// A client depends on every master in its route. So it loses nothing if this broker is one of them, and can call
+    /// the others. A replica names the masters, so that clients leave a former master before it stops.
+    pub(super) async fn decide_to_relay(&self, caller: &Caller, topic: &str, route: &TopicRoute) -> bool {
+        let Some(local) = self.backend.local().filter(|_| is_go_sdk(caller)) else { return false };
+        let is_local = |broker: &&BrokerRoute| broker.name == *local.name();
+        let is_master = !self.backend.is_slave() && route.brokers.iter().any(|broker| is_local(&broker));
+        let others = route.brokers.iter().filter(|broker| !is_local(broker));
+        let is_relayed = is_master
+            && self.backend.forwards_all_calls()
+            && !join_all(others.map(|broker| self.needs_own_endpoint(topic, broker))).await.contains(&true);
+        self.queue_selector.set_relayed(topic, is_relayed);
+        is_relayed
+    }
+
+    /// Whether the caller reaches all brokers of a topic through this one, as [`Service::decide_to_relay`] has decided.
+    pub(super) fn relays(&self, caller: &Caller, topic: &str) -> bool {
+        self.queue_selector.is_relayed(topic) && is_go_sdk(caller)
+    }
+
+    /// Whether clients may reach a master that this broker cannot call.
+    async fn needs_own_endpoint(&self, topic: &str, broker: &BrokerRoute) -> bool {
+        match self.backend.master_status(topic, broker).await {
+            MasterStatus::Down => false,
+            MasterStatus::Unreachable => true,
+            // A master that rejects this broker's credentials reports no port.
+            status @ MasterStatus::Up => self.backend.grpc_port(broker, status).await == GrpcPort::NotReported,
+        }
+    }
+
+    /// Links a session to all brokers, because each of them may have its transactions.
+    pub(super) async fn link_to_all_brokers(&self, caller: &Caller, session: &Arc<Session>) {
+        for name in self.backend.broker_names().await {
+            // A broker that a name server has listed is found without a topic.
+            if let Ok(broker) = self.backend.broker(&name, "").await
+                && self.link(caller, session, &broker).is_err()
+            {
+                return;
+            }
+        }
+    }
+}
+
+/// Whether a consumer keeps the order only if each receive has one message. The SDK treats every lite group as ordered.
+/// Without retries, a batch keeps its order.
+pub(super) fn needs_single_messages(caller: &Caller, client_type: ClientType, group: &Group) -> bool {
+    let is_ordered_push = match client_type {
+        ClientType::PushConsumer => group.0.consume_message_orderly,
+        other => other == ClientType::LitePushConsumer,
+    };
+    is_ordered_push && group.max_attempts() > 1 && is_go_sdk(caller)
+}
+
+/// What a heartbeat tells brokers about a producer that cannot get transaction checks now; `None` for all other clients.
+pub(super) fn missing_stream(caller: &Caller, session: &Session, profile: &Profile) -> Option<MissingStream> {
+    if !profile.groups.is_empty() || !is_go_sdk(caller) {
+        return None;
+    }
+    match session.stream_state() {
+        StreamState::Open => None,
+        StreamState::Lost => Some(MissingStream::KnownTopics),
+        StreamState::NeverOpened => Some(MissingStream::UnknownTopics),
+    }
+}
