@@ -1,8 +1,10 @@
 //! Vets the Go programs of the compatibility tests, and checks the version of Go.
 
+use std::path::Path;
 use std::process::Command;
 
 use crate::cargo::{output, program, root, run};
+use crate::level::Level;
 use crate::packages::Tools;
 
 /// Minor version of the oldest supported Go 1.
@@ -18,22 +20,42 @@ pub(crate) const TOOLS: Tools = Tools {
     brew: &[&["go"]],
 };
 
-const MODULES: [&str; 2] = ["testing/go-clients", "examples/go"];
+/// A program is the directory of a module, and a package or a file that is built with that module's requirements.
+type Program = (&'static str, &'static str);
+
+const REMOTING_PROGRAMS: &[Program] = &[("testing/go-clients", "."), ("examples/go", ".")];
+/// The gRPC SDK needs Go 1.24 and a minute of compilation, so only the full level vets these.
+const SDK_PROGRAMS: &[Program] = &[("testing/go-sdk", "."), ("testing/go-sdk", "../../examples/go-grpc/main.go")];
+
+fn vetted_programs() -> impl Iterator<Item = &'static Program> {
+    REMOTING_PROGRAMS.iter().chain(SDK_PROGRAMS.iter().filter(|_| Level::current() == Level::Full))
+}
 
 /// Installs Go, and downloads the packages that the programs import.
 pub(crate) fn install() -> Result<(), String> {
     TOOLS.provide()?;
-    let download = |dir| output(program("go".as_ref()).args(["list", "-deps", "."]).current_dir(root().join(dir)));
-    MODULES.into_iter().try_for_each(|dir| download(dir).map(drop))
+    for (dir, package) in vetted_programs() {
+        output(program("go".as_ref()).args(["list", "-deps", package]).current_dir(root().join(dir)))?;
+    }
+    Ok(())
 }
 
 /// Vets the programs. The tests that run them build them.
 pub(crate) fn check(_: &[String]) -> Result<(), String> {
-    MODULES.into_iter().try_for_each(|dir| {
+    for (dir, package) in vetted_programs() {
         // Without cgo no C compiler is needed. With the flags of the tests' builds, these reuse the compiled packages.
         let mut vet = program("go".as_ref());
-        run(vet.args(["vet", "-trimpath", "."]).current_dir(root().join(dir)).env("CGO_ENABLED", "0"))
-    })
+        run(vet.args(["vet", "-trimpath", package]).current_dir(root().join(dir)).env("CGO_ENABLED", "0"))?;
+    }
+    check_format(SDK_PROGRAMS)
+}
+
+/// Parses programs and checks their format, which needs none of their dependencies.
+fn check_format(programs: &[Program]) -> Result<(), String> {
+    let go_root = output(program("go".as_ref()).args(["env", "GOROOT"]))?;
+    let mut gofmt = Command::new(Path::new(go_root.trim()).join("bin/gofmt"));
+    let unformatted = output(gofmt.arg("-l").args(programs.iter().map(|(dir, path)| root().join(dir).join(path))))?;
+    if unformatted.trim().is_empty() { Ok(()) } else { Err(format!("run `gofmt -w` on\n{unformatted}")) }
 }
 
 fn missing() -> Vec<&'static str> {

@@ -24,6 +24,7 @@ fn main() {
         MigrationLoad::compile(version);
     }
     go::program();
+    go::sdk_agent();
     for commit in TESTED_RELEASES {
         revisions::server(commit, "mqbroker");
     }

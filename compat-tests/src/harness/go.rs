@@ -1,4 +1,4 @@
-//! Runs the scenario programs of `go-clients`.
+//! Runs the scenario programs of `go-clients`, and builds the agent of `go-sdk`.
 
 use std::fs;
 use std::path::PathBuf;
@@ -59,9 +59,21 @@ impl GoScenarios {
 /// # Panics
 /// Go is missing or fails.
 pub fn program() -> PathBuf {
-    let sources = workspace().join("testing/go-clients");
-    let program = target().join("go-clients").join("scenarios");
-    let _lock = lock("go-clients");
+    build("go-clients", "scenarios")
+}
+
+/// As [`program`], for the agent of the gRPC SDK.
+///
+/// # Panics
+/// Go is missing or fails.
+pub fn sdk_agent() -> PathBuf {
+    build("go-sdk", "agent")
+}
+
+fn build(module: &str, name: &str) -> PathBuf {
+    let sources = workspace().join("testing").join(module);
+    let program = target().join(module).join(name);
+    let _lock = lock(module);
     let built = fs::metadata(&program).and_then(|file| file.modified()).unwrap_or(SystemTime::UNIX_EPOCH);
     if newest(&sources) > built {
         let mut command = Command::new("go");
@@ -70,7 +82,7 @@ pub fn program() -> PathBuf {
         test_support::before_build(&command);
         match command.status() {
             Ok(status) => assert!(status.success(), "{command:?}: {status}"),
-            Err(error) => panic!("{command:?}: {error}. The compatibility tests need Go 1.18 or newer."),
+            Err(error) => panic!("{command:?}: {error}. The compatibility tests need Go."),
         }
     }
     program

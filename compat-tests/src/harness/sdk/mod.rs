@@ -10,7 +10,7 @@ pub use client::{Client, Kind, Message, Outcome};
 
 use super::binaries::{target, workspace};
 use super::java::Java;
-use super::maven;
+use super::{go, maven};
 
 /// An official SDK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,11 +23,13 @@ pub enum Sdk {
     Python,
     /// `rocketmq-client-nodejs`.
     Node,
+    /// `github.com/apache/rocketmq-clients/golang/v5`, without TLS.
+    Go,
 }
 
 impl Sdk {
     /// All SDKs.
-    pub const ALL: [Self; 4] = [Self::Java, Self::OldJava, Self::Python, Self::Node];
+    pub const ALL: [Self; 5] = [Self::Java, Self::OldJava, Self::Python, Self::Node, Self::Go];
 
     /// Returns the command of its agent. The SDKs write their logs below `home`.
     fn agent(self, home: &Path) -> Command {
@@ -50,6 +52,7 @@ impl Sdk {
                 command.arg(node_project().join("agent.mjs"));
                 command
             }
+            Self::Go => Command::new(go::sdk_agent()),
         };
         command.env("HOME", home);
         command

@@ -176,6 +176,13 @@ impl Cluster {
         })
     }
 
+    /// Returns the number of messages in the first queue of the second master.
+    pub fn offset_of_second_master(&self, topic: &str) -> u64 {
+        let master = self.second_master.as_ref().expect("a second master").address();
+        let response = call(&master, Frame::request(GET_MAX_OFFSET).field("topic", topic).field("queueId", 0));
+        response.fields["offset"].parse().expect("an offset")
+    }
+
     /// Waits until the group's committed offsets are at the end of all queues.
     pub fn await_commit(&self, topic: &Topic) {
         let committed = || std::array::from_fn(|queue| self.offset(topic.request(QUERY_CONSUMER_OFFSET, queue)));

@@ -3,6 +3,7 @@
 
 mod broadcast;
 mod cluster;
+mod go;
 mod outages;
 mod scenarios;
 
@@ -20,7 +21,15 @@ const JAVA_PROXY: FrontEnd = FrontEnd::Proxy(ServerKind::Java);
 
 /// Returns the newest version of each SDK; the default level has only Java's.
 fn current_sdks() -> Vec<Sdk> {
-    by_level(vec![Sdk::Java], vec![Sdk::Java, Sdk::Python, Sdk::Node])
+    let usual = by_level(vec![Sdk::Java], vec![Sdk::Java, Sdk::Python, Sdk::Node, Sdk::Go]);
+    chosen_sdk().map_or(usual, |sdk| vec![sdk])
+}
+
+/// Returns the one SDK that `COMPAT_SDKS` names, such as `Go`.
+fn chosen_sdk() -> Option<Sdk> {
+    let name = std::env::var("COMPAT_SDKS").ok().filter(|name| name != "all")?;
+    let sdk = Sdk::ALL.into_iter().find(|sdk| format!("{sdk:?}").eq_ignore_ascii_case(&name));
+    Some(sdk.expect("COMPAT_SDKS is `all` or the name of an SDK"))
 }
 
 #[test]

@@ -53,9 +53,13 @@ const SCENARIOS: &[Scenario] = &[
     Scenario { name: "denied", applies: |run| run.cluster.access == Access::Protected, run: denied },
 ];
 
-/// Runs all scenarios with these SDKs at once, or with all SDKs if `COMPAT_SDKS=all`.
+/// Runs all scenarios with these SDKs at once, or with those that `COMPAT_SDKS` chooses.
 pub fn run_all(cluster: &Cluster, sdks: &[Sdk]) {
-    let sdks = if std::env::var("COMPAT_SDKS").is_ok_and(|chosen| chosen == "all") { &Sdk::ALL } else { sdks };
+    let sdks = match (super::chosen_sdk(), std::env::var_os("COMPAT_SDKS")) {
+        (Some(sdk), _) => &[sdk],
+        (None, Some(_)) => &Sdk::ALL[..],
+        (None, None) => sdks,
+    };
     let runs: Vec<Run> = sdks.iter().map(|&sdk| Run { cluster, sdk }).collect();
     let failed: Vec<String> = std::thread::scope(|scope| {
         let mut threads = Vec::new();
@@ -322,7 +326,7 @@ fn lite_topics(run: &Run) {
     let second = run.lite_consumer(&topic);
     assert_silent(&second);
     second.subscribe("a");
-    // Only the Java SDK handles the notification.
+    // Only the Java SDK shows its subscriptions.
     if run.sdk == Sdk::Java {
         until("the notification of the takeover", || first.subscriptions() == "b");
     }
@@ -343,7 +347,12 @@ fn denied(run: &Run) {
     let read_only = format!("ReadOnly-{}", own.name);
     run.cluster.create_topic(&read_only, "NORMAL");
     let error = run.client(Kind::Producer, &own).try_send("denied", &[("topic", &read_only)]).unwrap_err();
-    assert!(error.contains("Unauthorized") && error.contains("40100"), "{error}");
+    if (run.sdk, run.cluster.front_end) == (Sdk::Go, FrontEnd::Nginx) {
+        // The SDK's retry has two authorization headers, which nginx rejects.
+        assert!(error.contains("400 (Bad Request)"), "{error}");
+    } else {
+        assert!(error.to_lowercase().contains("unauthorized") && error.contains("40100"), "{error}");
+    }
     let impostor = run.cluster.try_client(run.sdk, Kind::Producer, &own, &[("password", "wrong")]);
     assert!(impostor.and_then(|producer| producer.try_send("denied", &[])).is_err());
     assert_eq!([run.cluster.ends(&own.name), run.cluster.ends(&read_only)], [[0; 4]; 2]);
