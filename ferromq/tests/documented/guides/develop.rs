@@ -3,6 +3,9 @@
 //! `<!-- generated: PROJECT/PATH -->` shows a file of `examples/`. A block that begins with `# As the operator` has the
 //! variables of the security guide. All other blocks have only the application's user.
 
+use std::path::PathBuf;
+use std::process::Command;
+
 use super::machine::Network;
 use super::{follow, follow_text, install_sdk};
 use crate::page;
@@ -83,6 +86,7 @@ touch operator
 cp python/* node/* java
 ln -s '{python}' java/.venv
 ln -s '{node}/node_modules' java
+ln -s '{go}' java/go-example
 export PYTHONPATH='{python}/site'
 export JDK_JAVA_OPTIONS=\"{JAVA_OPTIONS} -Duser.home=$HOME\"
 export MAVEN_OPTS='-Duser.home={home} -Dmaven.compiler.failOnWarning=true {maven_options}'",
@@ -90,10 +94,25 @@ export MAVEN_OPTS='-Duser.home={home} -Dmaven.compiler.failOnWarning=true {maven
         files = Vec::from_iter(shown_files(&text).filter(|file| !file.starts_with(RECIPES.1))).join(" "),
         python = install_sdk("python", "tutorial-sdk").display(),
         node = install_sdk("node", "develop-node-sdk").display(),
+        go = build_go_example().display(),
         home = std::env::var("HOME").unwrap(),
         maven_options = std::env::var("MAVEN_OPTS").unwrap_or_default(),
     );
     prepare(network, &script);
+}
+
+/// Builds the program with the module of the SDK's agent, which must have the version that the page names.
+fn build_go_example() -> PathBuf {
+    let (module, program) = (page::root().join("testing/go-sdk"), test_support::target().join("go-sdk/example"));
+    let go = |arguments: &[&str]| {
+        let output = Command::new("go").args(arguments).current_dir(&module).env("CGO_ENABLED", "0").output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let sdk = go(&["list", "-m", "-f", "{{.Path}}@{{.Version}}", "github.com/apache/rocketmq-clients/golang/v5"]);
+    assert!(page::read("develop/grpc-sdks.md").contains(&format!("go get {sdk}")), "{sdk}");
+    go(&["build", "-buildvcs=false", "-trimpath", "-o", program.to_str().unwrap(), "../../examples/go-grpc/main.go"]);
+    program
 }
 
 /// Follows a page, except for the sections whose headings contain one of the `omitted` phrases.
