@@ -29,6 +29,7 @@ use crate::process::check;
 use crate::process::periodic;
 use crate::process::proxy_ports::{ProxyAddresses, ProxyPorts};
 use crate::reports::metrics::{Exporter, Source};
+use crate::wiring::last_filters::LastFilters;
 use crate::wiring::parts::Parts;
 use crate::wiring::start_error::StartError;
 
@@ -285,6 +286,8 @@ impl Running {
         let parts = self.parts;
         let saved = tokio::task::spawn_blocking(move || {
             parts.popper.settle(now_millis(), true);
+            let recent = now_millis().saturating_sub(parts.config.load().subscription_expired_timeout);
+            LastFilters::new(&parts).record_requests(recent);
             parts.master_services.close();
             if let Some(timer) = &parts.timer {
                 timer.stop();

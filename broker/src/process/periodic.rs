@@ -18,6 +18,7 @@ use crate::reports::usage::UsageCounter;
 use crate::requests::handlers::restore_subscriptions;
 use crate::roles::failover::{CopiedCounter, LogRepair};
 use crate::roles::member_expiry::MemberExpiry;
+use crate::wiring::last_filters::LastFilters;
 use crate::wiring::parts::Parts;
 use crate::wiring::retry_transfer::RetryTransfer;
 
@@ -121,6 +122,8 @@ impl TaskSpawner<'_> {
         self.every("reset-notifications", |_| SECOND, notify_resets(self.parts));
         self.every("cold-read-limits", |_| cold_limits::PERIOD, |parts, now| parts.cold.end_period(now.wall_millis));
         self.every("filters-save", |_| 10 * SECOND, save_filters);
+        self.every("last-filters", |_| 5 * SECOND, record_last_filters());
+        self.every("lag-samples-cleanup", |_| 60 * SECOND, |parts, _| parts.stats.lag_samples.remove_idle());
         self.every("groups-save", |_| SECOND, |parts, _| parts.groups.persist_if_due());
         self.every("topics-save", |_| SECOND, retry_topic_saves);
         self.every("retry-topic-owners", |_| SECOND, reconcile_retry_topics(self.parts));
@@ -259,6 +262,15 @@ fn save_offsets(parts: &Parts) -> Periodic<'static> {
 fn save_filters(parts: &Parts, _: Now) {
     if let Err(error) = parts.filters.persist() {
         tracing::error!(%error, "cannot save the consumers' expressions");
+    }
+}
+
+fn record_last_filters() -> impl FnMut(&Parts, Now) {
+    let mut last_run = 0;
+    move |parts, now| {
+        // A request notes its time just before its filter, and the clock may have stepped back.
+        let since = std::mem::replace(&mut last_run, now.wall_millis).min(now.wall_millis) - 1000;
+        off_worker(|| LastFilters::new(parts).record_requests(since));
     }
 }
 

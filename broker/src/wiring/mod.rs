@@ -2,6 +2,7 @@
 //!
 //! This layer may use `roles` and all below it.
 
+pub(crate) mod last_filters;
 pub mod parts;
 pub(crate) mod retry_transfer;
 pub mod start_error;

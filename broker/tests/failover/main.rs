@@ -6,6 +6,7 @@ mod common;
 
 mod ack_batches;
 mod acknowledgements;
+mod autoscaling;
 mod backup;
 mod candidates;
 mod certificates;

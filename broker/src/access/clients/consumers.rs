@@ -329,6 +329,11 @@ impl Consumers {
         self.table.read().groups.get(group).map(|group| group.subscriptions.lists()).unwrap_or_default()
     }
 
+    /// Returns the subscriptions of a group's members to a topic.
+    pub(crate) fn subscriptions_to(&self, group: &str, topic: &str) -> SubscriptionList {
+        self.table.read().groups.get(group).map(|group| group.subscriptions.to_topic(topic)).unwrap_or_default()
+    }
+
     /// Returns the subscriptions of the member on a connection.
     pub(crate) fn subscriptions_on(&self, group: &str, conn: &ConnHandle) -> Option<SubscriptionList> {
         self.table.read().groups.get(group)?.subscriptions.list_of(conn.id())

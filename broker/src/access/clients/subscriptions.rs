@@ -84,6 +84,11 @@ impl GroupSubscriptions {
         self.sets.values().map(|set| set.topics.clone()).collect()
     }
 
+    /// Returns the subscription to a topic in each distinct set that has one.
+    pub(super) fn to_topic(&self, topic: &str) -> SubscriptionList {
+        self.sets.values().filter_map(|set| set.get(topic).cloned()).collect()
+    }
+
     pub(super) fn list_of(&self, member: u64) -> Option<SubscriptionList> {
         Some(self.set_of(member)?.topics.clone())
     }

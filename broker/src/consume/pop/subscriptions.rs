@@ -141,7 +141,7 @@ impl Subscriptions {
         Some((subscription, queue))
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<Subscription>> {
+    pub(crate) fn all(&self) -> Vec<Arc<Subscription>> {
         self.topics.read().values().flat_map(|groups| groups.all.values().cloned()).collect()
     }
 

@@ -7,6 +7,7 @@ mod counter;
 mod days;
 mod expired;
 mod figures;
+pub(crate) mod lag_samples;
 mod put_times;
 mod queues;
 mod seconds;
@@ -93,6 +94,7 @@ pub struct Stats {
     pub(crate) expired: expired::ExpiredMessages,
     /// Whether the first count of the topics' bytes after the startup is still running.
     pub(crate) is_counting_topic_bytes: AtomicBool,
+    pub(crate) lag_samples: lag_samples::LagSamples,
     /// All messages put into the store, and their bytes.
     pub puts: Counter<2>,
     /// Puts that failed.
@@ -148,6 +150,7 @@ impl Stats {
             boot_millis: now_millis(),
             expired: expired::ExpiredMessages::default(),
             is_counting_topic_bytes: AtomicBool::new(true),
+            lag_samples: lag_samples::LagSamples::default(),
             puts: Counter::default(),
             put_failures: Counter::default(),
             user_puts: Counter::default(),

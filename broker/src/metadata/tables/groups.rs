@@ -3,6 +3,7 @@
 //! Readers take a shared lock for one hash lookup and keep the [`Arc`]. Invariant: an administrator's change is
 //! on disk when it returns. Automatically created groups are saved within a second per MiB of the file.
 
+pub(crate) mod history;
 mod members;
 
 use std::collections::{BTreeMap, HashMap};
@@ -23,6 +24,7 @@ use store::json_file::Patch;
 use store::lmq::is_lmq;
 use store::{NameCase, Store, StoreError};
 
+use self::history::{GroupHistory, TopicHistories};
 use crate::base::limits::{self, LimitExceeded};
 use crate::base::names;
 use crate::metadata::tables::attributes::{self, AttributeError};
@@ -63,13 +65,15 @@ pub(crate) struct Group {
     forbidden: BTreeMap<String, i32>,
     /// In ms since the epoch. For a group of Java or of an earlier release, the first start that found it.
     created_at: Option<i64>,
+    history: Option<Arc<GroupHistory>>,
 }
 
 impl Group {
     /// The group with new settings, which create it unless it has some.
     fn with_settings(old: Option<Group>, settings: Arc<SubscriptionGroupConfig>) -> Group {
         let old = old.unwrap_or_default();
-        Group { settings: Some(settings), created_at: old.created_at.or_else(|| Some(now_millis())), ..old }
+        let (created_at, history) = (old.created_at.or_else(|| Some(now_millis())), old.history_with(&settings));
+        Group { settings: Some(settings), created_at, history, ..old }
     }
 }
 
@@ -85,13 +89,16 @@ impl Groups {
             .unwrap_or_else(|| SubscriptionGroupTable { data_version: DataVersion::new(), ..Default::default() });
         let (version, has_forbidden) = (loaded.data_version, AtomicBool::new(!loaded.forbidden_table.is_empty()));
         let mut groups = groups_of(loaded);
-        let CreationTimes { created_at } = file.load()?.unwrap_or_default();
+        let OwnMembers { created_at, subscription_history } = file.load()?.unwrap_or_default();
         let is_own = |name: &str| !names::INITIAL_GROUPS.contains(&name);
         for (name, group) in groups.iter_mut().filter(|(name, group)| group.settings.is_some() && is_own(name)) {
             group.created_at = Some(created_at.get(name).copied().unwrap_or_else(now_millis));
         }
         for (name, time) in created_at.into_iter().filter(|(name, _)| parent_of(name).is_some()) {
             groups.entry(name).or_default().created_at = Some(time);
+        }
+        for (name, topics) in subscription_history {
+            groups.entry(name).and_modify(|group| group.history = GroupHistory::new(topics));
         }
         for name in names::INITIAL_GROUPS {
             let settings = &mut groups.entry(name.to_owned()).or_default().settings;
@@ -385,19 +392,23 @@ impl Groups {
     /// As [`Groups::persist`], but returns the error.
     pub(crate) fn save(&self) -> Result<(), StoreError> {
         let rows = |patch: &mut Patch, name: &str, group: Option<&Group>| {
-            let GroupEntry { settings, forbidden, created_at } = group.map(Groups::to_entry).unwrap_or_default();
+            let GroupEntry { settings, forbidden, created_at, subscription_history: history } =
+                group.map(Groups::to_entry).unwrap_or_default();
             patch.set_row("subscriptionGroupTable", name, settings.as_ref().map(to_text));
             patch.set_row("forbiddenTable", name, forbidden.as_ref().map(to_text));
             patch.set_row("createdAt", name, created_at.as_ref().map(to_text));
+            patch.set_row("subscriptionHistory", name, (!history.is_empty()).then(|| to_text(&history)));
         };
         self.table.save(|| (), || self.encode_file(), rows)
     }
 
     fn encode_file(&self) -> Vec<u8> {
-        let table = self.snapshot();
-        let created_at =
-            self.table.read().iter().filter_map(|(name, it)| Some((name.clone(), it.created_at?))).collect();
-        encode(&GroupsFile { table, times: CreationTimes { created_at } }, true)
+        let (table, mut own) = (self.snapshot(), OwnMembers::default());
+        for (name, group) in self.table.read().iter() {
+            own.created_at.extend(group.created_at.map(|time| (name.clone(), time)));
+            own.subscription_history.extend(group.history.as_ref().map(|it| (name.clone(), it.topics.clone())));
+        }
+        encode(&GroupsFile { table, own }, true)
     }
 
     /// As [`Groups::persist`], with a pause after a failure.
@@ -408,20 +419,22 @@ impl Groups {
     }
 }
 
-/// Java's table with a member of its own, which Java ignores.
+/// Java's table with members of FerroMQ's own, which Java ignores.
 #[derive(Serialize)]
 struct GroupsFile {
     #[serde(flatten)]
     table: SubscriptionGroupTable,
     #[serde(flatten)]
-    times: CreationTimes,
+    own: OwnMembers,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct CreationTimes {
+struct OwnMembers {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     created_at: BTreeMap<String, i64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    subscription_history: BTreeMap<String, TopicHistories>,
 }
 
 /// A [`Group`] in a state record.
@@ -434,6 +447,8 @@ pub(crate) struct GroupEntry {
     forbidden: Option<BTreeMap<String, i32>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     created_at: Option<i64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    subscription_history: TopicHistories,
 }
 
 impl Replicated for Groups {
@@ -447,13 +462,19 @@ impl Replicated for Groups {
 
     fn to_entry(group: &Group) -> GroupEntry {
         let forbidden = Some(group.forbidden.clone()).filter(|topics| !topics.is_empty());
-        GroupEntry { settings: group.settings.as_deref().cloned(), forbidden, created_at: group.created_at }
+        GroupEntry {
+            settings: group.settings.as_deref().cloned(),
+            forbidden,
+            created_at: group.created_at,
+            subscription_history: group.topic_histories(),
+        }
     }
 
     fn to_value(&self, name: &str, entry: GroupEntry, _: Option<Group>, _: Change) -> Group {
         self.has_forbidden.fetch_or(entry.forbidden.is_some(), Ordering::Relaxed);
         let settings = entry.settings.map(|settings| known(name.to_owned(), settings));
-        Group { settings, forbidden: entry.forbidden.unwrap_or_default(), created_at: entry.created_at }
+        let history = GroupHistory::new(entry.subscription_history);
+        Group { settings, forbidden: entry.forbidden.unwrap_or_default(), created_at: entry.created_at, history }
     }
 
     fn save(&self) -> Result<(), StoreError> {

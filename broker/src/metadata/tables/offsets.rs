@@ -395,6 +395,11 @@ impl Offsets {
         self.pulled.get(group, topic)
     }
 
+    /// Returns each group and topic with its pulls since startup.
+    pub(crate) fn all_pulls(&self) -> Vec<(Arc<str>, Arc<str>, Arc<PullState>)> {
+        self.pulled.all()
+    }
+
     /// As [`Offsets::pulled_of`], with the subscription.
     pub(crate) fn pulls_or_create(&self, group: &str, topic: &str) -> Arc<PullState> {
         let bytes = pair_bytes(group, topic);

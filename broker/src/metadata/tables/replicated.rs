@@ -1,6 +1,6 @@
 //! A table of settings with a file, whose entries replicas get through the state log.
 //!
-//! [`Writer::update`] is the only way to change an entry. It increments the version, marks the file as outdated and
+//! Only a [`Writer`] can change an entry. [`Writer::update`] increments the version, marks the file as outdated and
 //! notes the key for the state log, so no caller can forget one of these.
 
 use std::collections::{BTreeSet, HashMap};
@@ -153,6 +153,12 @@ impl<V> Writer<'_, V> {
     /// `None` stands for no entry.
     pub(crate) fn update(&mut self, key: &str, change: impl FnOnce(Option<V>, Change) -> Option<V>) {
         self.next_version(key, self.version.state_version);
+        self.copy(key, change);
+    }
+
+    /// As [`Writer::update`], for a change that no request shows. The version stays, so nobody fetches the table again.
+    pub(crate) fn update_in_version(&mut self, key: &str, change: impl FnOnce(Option<V>, Change) -> Option<V>) {
+        self.table.changed_keys.insert(key);
         self.copy(key, change);
     }
 

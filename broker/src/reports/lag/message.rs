@@ -27,7 +27,7 @@ impl ConsumerLag {
 
     /// Returns whether the group's current filter accepts a record; `None` if the filter is unknown.
     pub(crate) fn accepts(&self, group: &str, record: &RecordView<'_>) -> Option<bool> {
-        let filter = self.known_filter(group, record.topic())?;
+        let filter = self.current_filter(group, record.topic())?;
         let of_batches = BatchFilter::of(&filter);
         let filter = of_batches.as_ref().map_or(&filter as &dyn ReadFilter, |it| it);
         Some(filter.by_tags_code(record.tags_code()) && filter.by_record(record.bytes()))

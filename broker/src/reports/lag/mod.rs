@@ -6,6 +6,8 @@
 //! In each queue, a group with `consume.mode=BROADCAST` has the lag of its slowest connected client.
 
 mod estimate;
+mod filters;
+mod group;
 mod message;
 mod report;
 mod unread;
@@ -20,15 +22,15 @@ use store::clock::now_millis;
 use store::{Queue, Store};
 
 pub(crate) use self::estimate::TopicLag;
-use crate::access::clients::Consumers;
-use crate::access::filter::{ConsumerFilters, Filter, TagFilter};
+use crate::access::clients::{Consumers, Found};
+use crate::access::filter::ConsumerFilters;
 use crate::base::identity::Identity;
 use crate::base::names;
 use crate::consume::lite::LiteTopics;
 use crate::consume::pop::Popper;
 use crate::metadata::stats::Stats;
 use crate::metadata::tables::groups::Groups;
-use crate::metadata::tables::offsets::{Offsets, RequestSubscription};
+use crate::metadata::tables::offsets::{Offsets, PullState, RequestSubscription};
 use crate::metadata::tables::topics::{Topic, TopicTable};
 use crate::wiring::parts::Parts;
 
@@ -57,6 +59,14 @@ struct Progress {
     fetched: i64,
     /// For a group that pops: the real offset of its oldest unacknowledged message.
     oldest_popped: Option<i64>,
+}
+
+/// What the progress of a group depends on in all queues of a topic.
+struct TopicReaders {
+    /// Whether the group has `consume.mode=BROADCAST`.
+    has_member_groups: bool,
+    members: Option<Found>,
+    pulls: Option<Arc<PullState>>,
 }
 
 impl ConsumerLag {
@@ -141,50 +151,40 @@ impl ConsumerLag {
         both.max_by_key(|request| request.used_at()).filter(|request| request.used_at() >= oldest).map(read)
     }
 
-    /// The filter of a group; `None` if all messages count. Retries have matched it before.
-    fn filter(&self, group: &str, topic: &str) -> Option<Filter> {
-        if !self.config.load().estimate_accumulation || topic.starts_with(names::RETRY_PREFIX) {
-            return None;
-        }
-        self.known_filter(group, topic)
-            .filter(|filter| !matches!(filter, Filter::Tags(tags) if *tags == TagFilter::all()))
-    }
-
-    /// Returns the filter of the group's members, or else that of a recent request.
-    fn known_filter(&self, group: &str, topic: &str) -> Option<Filter> {
-        match self.consumers.subscription(group, topic) {
-            Some(subscription) if subscription.is_tag_type() => Some(Filter::Tags(TagFilter::of(&subscription))),
-            Some(it) => {
-                self.filters.get(topic, group)?;
-                self.filters.for_request(topic, group, it.expression_type.as_deref(), it.sub_string.as_deref()).ok()
-            }
-            None => match self.with_recent_request(group, topic, RequestSubscription::expression)? {
-                Some(it) => self.filters.for_request(topic, group, Some(&it.kind), Some(&it.text)).ok(),
-                None => Some(Filter::Tags(TagFilter::all())),
-            },
+    fn readers(&self, group: &str, topic: &str) -> TopicReaders {
+        TopicReaders {
+            has_member_groups: self.groups.is_broadcast(group),
+            members: self.consumers.find(group, topic),
+            pulls: self.offsets.pulls(group, topic),
         }
     }
 
     /// `None`: the group has not begun to consume the topic, so it is unknown where it will start.
     fn progress(&self, group: &str, queue: &Queue) -> Option<Progress> {
-        if !self.groups.is_broadcast(group) {
-            return self.own_progress(group, queue);
+        self.progress_of(group, &self.readers(group, queue.topic()), queue)
+    }
+
+    /// As [`ConsumerLag::progress`], for a caller that visits many queues of a topic.
+    fn progress_of(&self, group: &str, readers: &TopicReaders, queue: &Queue) -> Option<Progress> {
+        if !readers.has_member_groups {
+            return self.own_progress(group, readers, queue);
         }
         let members = self.consumers.consuming_groups(group);
-        let slowest = members.iter().filter_map(|it| self.own_progress(it, queue)).min_by_key(|it| it.consumed);
+        let of_member = |member: &String| self.own_progress(member, &self.readers(member, queue.topic()), queue);
+        let slowest = members.iter().filter_map(of_member).min_by_key(|it| it.consumed);
         let end = queue.max_offset();
         slowest.or(Some(Progress { consumed: end, fetched: end, oldest_popped: None }))
     }
 
-    /// As [`ConsumerLag::progress`], without the group's member groups.
-    fn own_progress(&self, group: &str, queue: &Queue) -> Option<Progress> {
+    /// As [`ConsumerLag::progress_of`], without the group's member groups.
+    fn own_progress(&self, group: &str, readers: &TopicReaders, queue: &Queue) -> Option<Progress> {
         let (topic, min) = (queue.topic(), queue.reported_min_offset().max(0));
         if let Some((taken, oldest)) = self.popper.progress(group, queue) {
             let fetched = taken.next.max(min);
             return Some(Progress { consumed: fetched - taken.in_flight, fetched, oldest_popped: Some(oldest) });
         }
-        let members = self.consumers.find(group, topic);
-        let pulled = self.offsets.pulls(group, topic).and_then(|pulls| pulls.offsets.lock().get(&queue.id()).copied());
+        let TopicReaders { members, pulls, .. } = readers;
+        let pulled = pulls.as_ref().and_then(|pulls| pulls.offsets.lock().get(&queue.id()).copied());
         let committed = self.offsets.query(group, topic, queue.id());
         let has_begun = || {
             self.offsets.positions(group, topic).is_some_and(|positions| !positions.is_empty())
@@ -196,7 +196,7 @@ impl ConsumerLag {
             _ if committed.is_some() || has_begun() => committed.unwrap_or(min),
             // A push consumer commits nothing while it hangs in its first messages.
             Some(_) if members.as_ref().is_some_and(|it| it.consume_type == Some(ConsumeType::Passively)) => {
-                self.offsets.pulls(group, topic)?.first_offsets.lock().get(&queue.id()).copied().or(pulled)?
+                pulls.as_ref()?.first_offsets.lock().get(&queue.id()).copied().or(pulled)?
             }
             Some(_) => pulled?,
             None => return None,

@@ -7,12 +7,12 @@ use remoting::body::diagnostics::{QueueProgress, TopicProgress};
 use store::clock::now_millis;
 
 use super::ConsumerLag;
-use super::estimate::{Messages, QueueLag};
+use super::estimate::{Messages, QueueLag, Unstarted};
 use crate::metadata::stats::{MESSAGES, Stats};
 use crate::metadata::tables::topics::Topic;
 
 impl ConsumerLag {
-    /// See [`ConsumerLag::of_topic`] for `deadline`.
+    /// See [`ConsumerLag::of_group`] for `deadline`.
     pub(crate) fn report(&self, group: &str, topic: &Topic, stats: &Stats, deadline: Instant) -> TopicProgress {
         let name = topic.topic_name.as_str();
         let owner = self.topics.retry_owner(name).filter(|owner| *owner.group == *group);
@@ -25,15 +25,15 @@ impl ConsumerLag {
         // The members of a shared queue get single messages, as with pops.
         let popped_at = popped_at.max(pulls.as_ref().map_or(0, |pulls| pulls.shared_at()));
         let pulled_at = pulls.map_or(0, |pulls| pulls.subscription.used_at());
-        let mut queues: Vec<_> =
-            self.of_queues(group, topic, deadline).iter().map(|lag| self.queue_report(group, lag)).collect();
+        let lags = self.of_queues(group, topic, Unstarted::Omitted, deadline);
+        let mut queues: Vec<_> = lags.iter().map(|lag| self.queue_report(group, lag)).collect();
         queues.sort_by_key(|queue| queue.id);
         // Offsets also advance over messages that a filter skips or a slave delivers.
         let config = self.config.load();
         let counts_all = config.estimate_accumulation
             && !config.slave_read_enable
             && !is_broadcast
-            && self.filter(group, name).is_none();
+            && self.filters_of(group, name).is_none();
         TopicProgress {
             topic: name.to_owned(),
             read_queues: u32::try_from(topic.read_queue_nums).unwrap_or(0),

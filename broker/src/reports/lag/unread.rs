@@ -57,7 +57,7 @@ impl ConsumerLag {
         queues.iter().zip(unread).filter_map(|(queue, unread)| unread.or_else(|_| of_queue(queue, 0)).ok()?).collect()
     }
 
-    fn first_offset_since(&self, queue: &Queue, since: i64) -> Result<i64, ReadError> {
+    pub(super) fn first_offset_since(&self, queue: &Queue, since: i64) -> Result<i64, ReadError> {
         let (first, end) = (queue.reported_min_offset().max(0), queue.max_offset());
         if since <= 0 || end <= first {
             return Ok(first);

@@ -12,7 +12,6 @@ use remoting::server::Meter;
 
 use super::table::{PROXY, TABLE};
 use crate::base::names;
-use crate::consume::lite;
 use crate::metadata::stats::ReadStats;
 use crate::metadata::tables::topics::Topic;
 use crate::reports::lag::{ConsumerLag, TopicLag};
@@ -111,15 +110,7 @@ fn consumer_lag(parts: &Parts) -> Vec<TopicLag> {
     /// For the reads of the commit log and the queues.
     const READ_TIMEOUT: Duration = Duration::from_secs(5);
     let (lag, deadline) = (&ConsumerLag::new(parts), Instant::now() + READ_TIMEOUT);
-    let of_group = |group: Arc<str>| match parts.groups.get(&group).as_deref().and_then(lite::bound_topic) {
-        Some(parent) => {
-            parts.topics.get(parent).and_then(|parent| lag.of_lite_group(&group, parent)).into_iter().collect()
-        }
-        None => Vec::from_iter(
-            lag.subscribed_topics_of(&group).into_iter().map(|topic| lag.of_topic(&group, topic, deadline)),
-        ),
-    };
-    parts.groups.names().into_iter().map(Arc::from).flat_map(of_group).collect()
+    parts.groups.names().into_iter().flat_map(|group| lag.of_group(&group.into(), deadline)).collect()
 }
 
 /// The state of the broker during one export.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::Pulled;
 use super::positions::{MEMORY, QUEUE_BYTES};
 use crate::base::limits::{LimitExceeded, Priority, Reservation};
+use crate::metadata::tables::groups::history::FilterText;
 
 /// The filter expression of a request.
 #[derive(Debug)]
@@ -35,6 +36,8 @@ pub(crate) struct RequestSubscription {
     used_at: AtomicI64,
     /// `None` matches all messages.
     expression: ArcSwapOption<Expression>,
+    /// Whether a request has named its filter. Acknowledgements and the pulls of shared queues name none.
+    has_filter: AtomicBool,
 }
 
 impl RequestSubscription {
@@ -50,12 +53,19 @@ impl RequestSubscription {
         self.expression.load_full()
     }
 
+    /// Returns the filter of the latest request that has named one.
+    pub(crate) fn filter(&self) -> Option<FilterText> {
+        let text = || self.expression().map_or(FilterText::ALL, |it| FilterText::new(Some(&it.kind), &it.text));
+        self.has_filter.load(Ordering::Relaxed).then(text)
+    }
+
     /// Sets the expression and returns it. An unchanged one takes no lock and no allocation.
     pub(crate) fn set(&self, kind: Option<&str>, text: &str) -> Result<Option<Arc<Expression>>, LimitExceeded> {
         /// A longer expression gets only the memory that ordinary ones leave.
         const ORDINARY_BYTES: usize = 1024;
         let kind = kind.filter(|kind| !kind.is_empty()).unwrap_or("TAG");
         let requested = (!matches!(text, "" | "*")).then_some((kind, text));
+        self.has_filter.store(true, Ordering::Relaxed);
         let current = self.expression();
         if current.as_ref().map(|current| (&*current.kind, &*current.text)) == requested {
             return Ok(current);

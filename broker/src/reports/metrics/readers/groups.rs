@@ -72,8 +72,8 @@ pub(in crate::reports::metrics) fn unpulled_age(scrape: &Scrape, series: &mut Se
 fn add_lags(scrape: &Scrape, series: &mut Series<'_>, read: fn(&TopicLag) -> Option<i64>) {
     for lag in &scrape.lags {
         if let Some(value) = read(lag) {
-            let (group, topic) = (&*lag.group, lag.topic.topic_name.as_str());
-            let is_retry = flag(topic.starts_with(names::RETRY_PREFIX));
+            let (group, topic) = (&*lag.group, lag.shown_topic());
+            let is_retry = flag(lag.topic.topic_name.starts_with(names::RETRY_PREFIX));
             series.add(&[topic, group, is_retry, scrape.is_system_reading(group, topic)], value);
         }
     }

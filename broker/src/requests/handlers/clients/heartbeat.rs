@@ -31,6 +31,7 @@ use crate::requests::handlers::answers::bad_body;
 use crate::requests::handlers::retry_topic;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 use crate::roles::failover::is_passed_on;
+use crate::wiring::last_filters::{LastFilters, MemberFilters};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::HEART_BEAT,
@@ -54,6 +55,7 @@ pub(super) const ROUTE: Route = Route {
                 groups: parts.groups.clone(),
                 state_log: parts.state_log().cloned(),
             },
+            last_filters: LastFilters::new(parts),
             fingerprints: Mutex::default(),
         })
     },
@@ -82,6 +84,7 @@ struct Heartbeat {
     popper: Arc<Popper>,
     shared_groups: Arc<SharedGroups>,
     member_starts: MemberStarts,
+    last_filters: LastFilters,
     /// The last fingerprint of each group's subscriptions.
     fingerprints: Mutex<HashMap<String, i32>>,
 }
@@ -129,7 +132,11 @@ impl Heartbeat {
         let unknown = without_sub && !self.clients.consumers.has_subscriptions(&data.group_name, &client.conn);
         let subscriptions = if without_sub { Subscriptions::Unchanged } else { Subscriptions::Given };
         let notify = group.notify_consumer_ids_changed_enable;
+        let filter_version = || self.clients.consumers.filter_version(&data.group_name, &client.conn);
+        let old_version = filter_version();
         self.clients.consumers.try_register(client, data, subscriptions, notify, now_millis())?;
+        let filters = if filter_version() == old_version { MemberFilters::Unchanged } else { MemberFilters::Changed };
+        self.last_filters.record_member(&data.group_name, &client.conn, filters);
         self.member_starts.record(data);
         // Clients can invent any number of light groups and member groups.
         let is_kept = !is_lmq(&data.group_name) && parent_of(&data.group_name).is_none();
