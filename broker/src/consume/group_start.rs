@@ -13,6 +13,9 @@
 //! | The member asks for the end, and the group has begun on some broker. | the end of the queue at that time |
 //! | Nothing else is known, for example because other brokers do not respond. | The client chooses. |
 //!
+//! A group also begins when its `subscriptionDataSet` gets the topic. Otherwise its first consumer would skip the messages for
+//! which an autoscaler has started it.
+//!
 //! With `consume.start=REQUESTED`, a group begins when it subscribes, because its first query can come much later. The first
 //! query of a member that asks for the end also commits the start of all queues of this broker. Otherwise a rebalance before
 //! the first commit would skip messages.
@@ -116,7 +119,8 @@ impl GroupStarts {
         let StartQuery { group, topic, queue_id, requested } = query;
         let (elsewhere, coverage) = self.join_time_elsewhere(group, &topic.topic_name).await;
         let here = join_time(&self.offsets, &self.groups, group, &topic.topic_name);
-        let joined = [here, elsewhere, self.subscribed_at(query)].into_iter().flatten().min();
+        let declared_at = self.groups.declared_at(group, &topic.topic_name);
+        let joined = [here, elsewhere, self.subscribed_at(query), declared_at].into_iter().flatten().min();
         if query.commits_all_queues() && here.is_none() && (elsewhere.is_some() || coverage == Coverage::AllBrokers) {
             self.commit_all_queues(query, joined).await?;
         }
