@@ -58,7 +58,8 @@ fn the_manifests_match_the_schemas_of_kubernetes() {
 #[ignore = "cargo xtask packages"]
 fn the_values_in_the_manual_are_accepted() {
     let page = std::fs::read_to_string(workspace().join("docs/kubernetes.md")).unwrap();
-    let manifests = Vec::from_iter(page.split("```").filter_map(|part| part.strip_prefix("yaml\n")).map(template));
+    let blocks = page.split("```").filter_map(|part| part.strip_prefix("yaml\n"));
+    let manifests = Vec::from_iter(blocks.filter(|block| !block.starts_with("apiVersion:")).map(template));
     assert!(!manifests.is_empty());
 }
 
