@@ -1,5 +1,6 @@
 //! The dashboard and the alert rules of `monitoring/`, evaluated by Prometheus against real servers under a known load.
 
+mod autoscaling;
 mod client;
 mod prometheus;
 
