@@ -2,6 +2,7 @@
 //!
 //! This layer may use only `base`.
 
+pub(crate) mod filter_text;
 pub mod group_topics;
 pub mod stats;
 pub(crate) mod store_origin;

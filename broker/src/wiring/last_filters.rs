@@ -14,8 +14,9 @@ use super::parts::Parts;
 use crate::access::clients::{Consumers, SubscriptionList};
 use crate::base::identity::Identity;
 use crate::consume::pop::Popper;
+use crate::metadata::filter_text::FilterText;
 use crate::metadata::tables::groups::Groups;
-use crate::metadata::tables::groups::history::{FilterText, TopicHistory, declarations};
+use crate::metadata::tables::groups::history::{TopicHistory, declarations};
 use crate::metadata::tables::offsets::Offsets;
 use crate::metadata::tables::topics::TopicTable;
 

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use store::Queue;
 
+use crate::metadata::filter_text::FilterText;
 use crate::metadata::group_topics::GroupTopics;
-use crate::metadata::tables::groups::history::FilterText;
 
 /// Samples are dropped if nobody has asked for them for so long.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(600);

@@ -114,9 +114,9 @@ impl ConsumerLag {
         deadline: Instant,
     ) -> Vec<QueueLag> {
         let (name, role) = (topic.topic_name.as_str(), &self.identity.role);
-        let (filters, without_members) =
-            self.filters_of(group, name).map(|it| (it.compiled, it.without_members)).unwrap_or_default();
         let readers = self.readers(group, name);
+        let (filters, without_members) =
+            self.filters_of(group, name, &readers).map(|it| (it.compiled, it.without_members)).unwrap_or_default();
         // The next member pulls again what the last one had not consumed when it left.
         let has_members = readers.members.is_some();
         let of_queue = |queue: Arc<Queue>, samples: Option<&mut TopicSamples>| {

@@ -13,10 +13,11 @@ use std::sync::Arc;
 use remoting::body::heartbeat::SubscriptionData;
 use remoting::body::subscription_group::SimpleSubscription;
 
-use super::ConsumerLag;
+use super::{ConsumerLag, TopicReaders};
 use crate::access::filter::{Filter, TagFilter};
 use crate::base::names;
-use crate::metadata::tables::groups::history::{FilterText, declarations};
+use crate::metadata::filter_text::FilterText;
+use crate::metadata::tables::groups::history::declarations;
 use crate::metadata::tables::offsets::RequestSubscription;
 use crate::wiring::last_filters::MAX_DISTINCT_FILTERS;
 
@@ -29,7 +30,7 @@ pub(super) struct GroupFilters {
 
 impl ConsumerLag {
     /// Returns `None` if all messages count. Retries have matched a filter before.
-    pub(super) fn filters_of(&self, group: &str, topic: &str) -> Option<GroupFilters> {
+    pub(super) fn filters_of(&self, group: &str, topic: &str, readers: &TopicReaders) -> Option<GroupFilters> {
         if !self.config.load().estimate_accumulation || topic.starts_with(names::RETRY_PREFIX) {
             return None;
         }
@@ -37,7 +38,7 @@ impl ConsumerLag {
             let filter = self.filters.for_request(topic, group, Some(&text.expression_type), Some(&text.expression));
             filter.ok().filter(is_selective)
         };
-        let Some(newest) = self.consumers.subscription(group, topic) else {
+        let Some(newest) = readers.members.as_ref().and_then(|members| members.subscription.clone()) else {
             let texts = self.filters_without_members(group, topic)?;
             let compiled = texts.iter().map(compile).collect::<Option<_>>()?;
             return Some(GroupFilters { compiled, without_members: Some(texts) });

@@ -33,7 +33,7 @@ impl ConsumerLag {
         let counts_all = config.estimate_accumulation
             && !config.slave_read_enable
             && !is_broadcast
-            && self.filters_of(group, name).is_none();
+            && self.filters_of(group, name, &self.readers(group, name)).is_none();
         TopicProgress {
             topic: name.to_owned(),
             read_queues: u32::try_from(topic.read_queue_nums).unwrap_or(0),

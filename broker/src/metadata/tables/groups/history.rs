@@ -12,27 +12,8 @@ use store::clock::now_millis;
 
 use super::{Group, Groups};
 use crate::base::limits::{Priority, Reservation, STATISTICS};
+use crate::metadata::filter_text::FilterText;
 use crate::metadata::tables::saved_table::to_text;
-
-/// The type and the expression of a filter. The default matches all messages.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(crate) struct FilterText {
-    pub(crate) expression_type: String,
-    pub(crate) expression: String,
-}
-
-impl FilterText {
-    pub(crate) const ALL: FilterText = FilterText { expression_type: String::new(), expression: String::new() };
-
-    pub(crate) fn new(expression_type: Option<&str>, expression: &str) -> FilterText {
-        if matches!(expression, "" | "*") {
-            return FilterText::ALL;
-        }
-        let expression_type = expression_type.filter(|kind| !kind.is_empty()).unwrap_or("TAG");
-        FilterText { expression_type: expression_type.to_owned(), expression: expression.to_owned() }
-    }
-}
 
 /// The history of a group in one topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::Pulled;
 use super::positions::{MEMORY, QUEUE_BYTES};
 use crate::base::limits::{LimitExceeded, Priority, Reservation};
-use crate::metadata::tables::groups::history::FilterText;
+use crate::metadata::filter_text::FilterText;
 
 /// The filter expression of a request.
 #[derive(Debug)]
