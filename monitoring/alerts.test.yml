@@ -207,7 +207,7 @@ tests:
           - exp_labels: {cluster: C, node_id: a, instance: i, severity: warning}
             exp_annotations:
               summary: A disk of a at i is almost full
-              description: By default, messages are deleted early above 85 %, and sends fail above 90 %. See docs/operations.md#retention-and-disk-usage.
+              description: By default, messages are deleted early above 85 %, and sends fail above 90 %. See docs/runbooks.md#the-disk-fills.
 
   - name: BrokerOverloaded
     interval: 1m
@@ -268,6 +268,8 @@ tests:
     input_series:
       - series: ferromq_expired_messages_total{cluster="C", consumer_group="G", topic="T"}
         values: _x60 5x60
+      - series: ferromq_expired_messages_total{cluster="C", consumer_group="G", topic="%DLQ%G"}
+        values: _x60 3x60
     alert_rule_test:
       - {alertname: MessagesExpired, eval_time: 80m, exp_alerts: []}
       - alertname: MessagesExpired

@@ -98,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A disk of {{ $labels.node_id }} at {{ $labels.instance }} is almost full"
-          description: By default, messages are deleted early above 85 %, and sends fail above 90 %. See docs/operations.md#retention-and-disk-usage.
+          description: By default, messages are deleted early above 85 %, and sends fail above 90 %. See docs/runbooks.md#the-disk-fills.
 
       - alert: BrokerOverloaded
         expr: rate(rocketmq_remoting_overload_total[5m]) > 0
@@ -135,7 +135,7 @@ groups:
       - alert: MessagesExpired
         expr: |
           sum by (cluster, consumer_group, topic) (
-            ferromq_expired_messages_total
+            ferromq_expired_messages_total{topic!~"%DLQ%.*"}
               - (ferromq_expired_messages_total offset 10m or 0 * ferromq_expired_messages_total) > 0
           ) > 0
         labels: {severity: critical}
