@@ -243,7 +243,7 @@ impl Server {
     }
 
     pub async fn metrics(&self) -> Metrics {
-        Metrics::scrape(self.settings, self.nodes[self.master].metrics_port()).await
+        Metrics::scrape(self.nodes[self.master].metrics_port()).await
     }
 
     /// Checks that the manual names every entry of the master's store, and that the table of files has every table.
