@@ -84,6 +84,7 @@ async fn a_skipped_message_is_one_dead_letter_that_can_be_located_and_redriven()
 
     // The copy blocks the retry queue too, and becomes a dead letter of its own.
     master.commit_offset("billing", "%RETRY%billing", 0, 0).await;
+    rejected(&mqadmin, "B", "a copy of B is the next message of %RETRY%billing").await;
     mqadmin.ok("skip -g billing -t %RETRY%billing B").await;
     assert_eq!(master.bodies(DEAD_LETTERS, 0).await, ["B", "B"]);
 }

@@ -21,7 +21,7 @@ pub(super) const SKIP: Command =
             "offset",
             "with -b and -q, the message's offset; without it, the queue must stay stuck for 10 s",
         ),
-        Opt::added_flag("dry-run", "shows the message, and changes nothing"),
+        Opt::added_flag("dry-run", "names the message, and changes nothing"),
     ])
     .operands("[ID]")
     .details(

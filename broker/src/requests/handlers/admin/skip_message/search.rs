@@ -178,27 +178,23 @@ impl SkippableQueues<'_> {
     pub(super) fn with_id(&self, id: &str) -> Result<SkipTarget, Refusal> {
         let SkipSearch { store, dead_letters, .. } = self.search;
         let (group, topic) = (self.group.name(), &self.topic.topic_name);
-        let has_id = |record: &RecordView<'_>| record.uniq_key() == Some(id) || origin_id(record) == id;
-        let ambiguous = || rejection(format!("several messages have the id {id}: name the queue and the offset"));
-        let mut found: Option<SkipTarget> = None;
-        for queue in store.queues_of(topic).into_iter().filter(|it| (0..self.topic.read_queue_nums).contains(&it.id()))
-        {
-            let Some(position) = self.search.position(group, &queue) else { continue };
-            if let Some(oldest) = self.oldest(&queue, position)?
-                && oldest.view().is_ok_and(|view| has_id(&view) || offset_id(&view) == id)
-                && found.replace(oldest).is_some()
-            {
-                return Err(ambiguous());
-            }
-        }
-        if let Some(found) = found {
+        let has_id = |record: &RecordView<'_>| has_id(record, id);
+        if let Some(found) = self.oldest_with_id(id)? {
             // A producer that retries a send, or that reuses a message object, gives two messages one id.
             let view = found.view()?;
             let is_of_twin = |letter: &RecordView<'_>| has_id(letter) && origin_id(letter) != origin_id(&view);
             if dead_letters.find(group, view.phys_offset(), is_of_twin)?.is_some() {
-                return Err(ambiguous());
+                return Err(ambiguous_id(id));
             }
             return self.check_consumers(found);
+        }
+        let retry_topic = names::retry_topic(group);
+        if let Ok(retries) = self.search.queues_of(group, &retry_topic)
+            && retries.oldest_with_id(id)?.is_some()
+        {
+            return Err(rejection(format!(
+                "a copy of {id} is the next message of {retry_topic}; name that topic to skip the copy"
+            )));
         }
         let original = dead_letters.find(group, -1, has_id)?.and_then(|letter| {
             let origin = MessageId::parse(&origin_id(&RecordView::parse(&letter).ok()?))?;
@@ -213,6 +209,21 @@ impl SkippableQueues<'_> {
                 Err(Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark))
             }
         }
+    }
+
+    /// Returns the oldest unconsumed message of a queue if it has an id or an offset id.
+    fn oldest_with_id(&self, id: &str) -> Result<Option<SkipTarget>, Refusal> {
+        let (mut found, queues) = (None, self.search.store.queues_of(&self.topic.topic_name));
+        for queue in queues.iter().filter(|it| (0..self.topic.read_queue_nums).contains(&it.id())) {
+            let Some(position) = self.search.position(self.group.name(), queue) else { continue };
+            if let Some(oldest) = self.oldest(queue, position)?
+                && oldest.view().is_ok_and(|view| has_id(&view, id) || offset_id(&view) == id)
+                && found.replace(oldest).is_some()
+            {
+                return Err(ambiguous_id(id));
+            }
+        }
+        Ok(found)
     }
 
     /// Returns a queue, and the group's offset in it.
@@ -304,4 +315,12 @@ impl SkipTarget {
         message.outcome = if self.position > self.offset { SkipOutcome::AlreadySkipped } else { SkipOutcome::Planned };
         Ok(message)
     }
+}
+
+fn has_id(record: &RecordView<'_>, id: &str) -> bool {
+    record.uniq_key() == Some(id) || origin_id(record) == id
+}
+
+fn ambiguous_id(id: &str) -> Refusal {
+    rejection(format!("several messages have the id {id}: name the queue and the offset"))
 }
