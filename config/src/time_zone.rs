@@ -51,6 +51,11 @@ pub fn check() -> Result<(), UnknownTimeZone> {
     CONFIGURED.as_ref().map(drop).map_err(Clone::clone)
 }
 
+/// Returns a warning if the settings probably do not mean the zone that they select.
+pub fn warning() -> Option<String> {
+    ZoneSettings::of_process().inverted_sign_warning()
+}
+
 /// Returns the value of `TZ` if that variable applies and names an unknown zone.
 pub(crate) fn unknown_variable() -> Option<String> {
     check().err().filter(|error| error.setting == lookup::VARIABLE).map(|error| error.value)

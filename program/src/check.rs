@@ -107,6 +107,9 @@ pub fn run(output: &Lines, checks: impl AsyncFnOnce(&mut Report)) -> Result<(), 
     tracing::subscriber::with_default(subscriber, || runtime.block_on(checks(&mut report)));
     report.log_file();
     report.step(config::time_zone::check());
+    if let Some(warning) = config::time_zone::warning() {
+        logged.0.lock().extend(format!("{warning}\n").bytes());
+    }
 
     let mut warnings = Vec::new();
     for line in String::from_utf8_lossy(&logged.0.lock()).lines().map(|line| line.trim().to_owned()) {

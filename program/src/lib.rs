@@ -80,6 +80,9 @@ impl Program {
             }
             remoting::server::reserve_descriptors(config::open_files::reserved);
             Budget::init_process(Limits::of_memory(config::memory::heap_limit()));
+            if let Some(warning) = config::time_zone::warning().filter(|_| !is_check) {
+                tracing::warn!("{warning}");
+            }
             // A check reports an unknown zone together with its other findings.
             let zone = if is_check { Ok(()) } else { config::time_zone::check() };
             let done = zone.map_err(Into::into).and_then(|()| body(flags, &output));

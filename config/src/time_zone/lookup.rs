@@ -66,6 +66,18 @@ impl ZoneSettings {
         }
     }
 
+    /// Returns a warning for a `TZ` such as `UTC+8`, whose sign means the opposite of what most people expect.
+    pub(super) fn inverted_sign_warning(&self) -> Option<String> {
+        let offset = self.variable.strip_prefix("UTC").filter(|_| self.property.is_empty())?;
+        let direction = if java_offset(&format!("GMT{offset}"))?.seconds() > 0 { "behind" } else { "ahead of" };
+        let has_effect = offset.contains(|digit| matches!(digit, '1'..='9'));
+        has_effect.then(|| {
+            format!(
+                "{VARIABLE}=UTC{offset} is a POSIX rule, so it is {direction} UTC. For the opposite, write GMT{offset}"
+            )
+        })
+    }
+
     pub(super) fn find(self, host: &Host<'_>) -> Result<LocalZone, UnknownTimeZone> {
         if !self.property.is_empty() {
             host.by_java_id(&self.property).ok_or(UnknownTimeZone { setting: "-Duser.timezone", value: self.property })
@@ -106,7 +118,10 @@ impl Host<'_> {
             text if text == self.localtime || text == "localtime" => Some(self.zone()),
             text if text.starts_with('/') => self.by_path(text.as_ref()),
             text => self.by_java_id(without_variant(text)).or_else(|| {
-                Some(LocalZone { name: Some(text.to_owned()), rules: posix_rules(text, DEFAULT_DST_DATES)? })
+                Some(LocalZone {
+                    name: Some(format!("the POSIX rule {text}")),
+                    rules: posix_rules(text, DEFAULT_DST_DATES)?,
+                })
             }),
         }
     }

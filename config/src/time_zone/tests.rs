@@ -156,11 +156,28 @@ fn the_time_since_the_start_of_the_month_restarts_with_each_month() {
 fn a_description_has_the_offset_at_that_time_and_the_name() {
     for (variable, expected) in [
         ("Europe/Berlin", ["UTC+01:00 (Europe/Berlin)", "UTC+02:00 (Europe/Berlin)"]),
-        ("UTC+8", ["UTC-08:00 (UTC+8)"; 2]),
+        ("UTC+8", ["UTC-08:00 (the POSIX rule UTC+8)"; 2]),
         ("Etc/UTC", ["UTC"; 2]),
         ("", ["UTC"; 2]),
     ] {
         let zone = find("", variable, &WITHOUT_FILES).unwrap();
         assert_eq!(WINTER_AND_SUMMER.map(|time| zone.describe(time)), expected);
+    }
+}
+
+#[test]
+fn only_a_variable_with_an_inverted_sign_has_a_warning() {
+    let warning = |property: &str, variable: &str| {
+        ZoneSettings { property: property.to_owned(), variable: variable.to_owned() }.inverted_sign_warning()
+    };
+    assert_eq!(
+        warning("", "UTC+8").unwrap(),
+        "TZ=UTC+8 is a POSIX rule, so it is behind UTC. For the opposite, write GMT+8"
+    );
+    assert!(warning("", "UTC-03:30").unwrap().contains("ahead of UTC"));
+    for (property, variable) in
+        [("", "UTC"), ("", "UTC+0"), ("", "UTC0"), ("", "CST-8"), ("", "GMT+8"), ("GMT+8", "UTC+8")]
+    {
+        assert_eq!(warning(property, variable), None, "{variable}");
     }
 }
