@@ -69,6 +69,11 @@ impl TotalSize {
         format!("{}{}", if self.complete { "" } else { "at least " }, units::bytes(self.bytes))
     }
 
+    /// Returns the used fraction of the quota on the broker where it is highest.
+    pub fn quota_usage(&self) -> Option<f64> {
+        self.brokers.values().filter_map(|part| Some(part.bytes as f64 / part.quota_bytes? as f64)).reduce(f64::max)
+    }
+
     /// Returns `1.5 MiB/s`.
     pub fn describe_growth(&self) -> String {
         format!("{}/s", units::bytes(self.bytes_per_second))

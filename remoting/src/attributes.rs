@@ -252,7 +252,7 @@ pub fn alter(
         if sign == Some('-') {
             after.remove(name);
         } else {
-            attribute.values.check(name, value)?;
+            attribute.values.check(value)?;
             after.insert(name.to_owned(), value.clone());
         }
     }
@@ -265,7 +265,7 @@ fn suggestion<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
 }
 
 impl Values {
-    fn check(self, name: &str, value: &str) -> Result<(), AttributeError> {
+    fn check(self, value: &str) -> Result<(), AttributeError> {
         match self {
             Values::OneOf(set) if !set.contains(&value) => {
                 Err(AttributeError(format!("value is not in set: [{}]", set.join(", "))))
@@ -276,7 +276,7 @@ impl Values {
                 Err(_) => Err(AttributeError(format!("For input string: \"{value}\""))),
             },
             Values::Limit(max) if !value.parse().is_ok_and(|number| (1..=max).contains(&number)) => {
-                Err(AttributeError(format!("{name} must be a whole number from 1 to {max}, without a unit")))
+                Err(AttributeError(format!("value must be a whole number from 1 to {max}, without a unit")))
             }
             Values::Bool if !value.eq_ignore_ascii_case("true") && !value.eq_ignore_ascii_case("false") => {
                 Err(AttributeError("boolean attribute format is wrong.".to_owned()))
@@ -320,9 +320,9 @@ mod tests {
                 TOPIC,
                 "+quota.bytes",
                 "10GB",
-                "quota.bytes must be a whole number from 1 to 9223372036854775807, without a unit",
+                "value must be a whole number from 1 to 9223372036854775807, without a unit",
             ),
-            (TOPIC, "+produce.rate", "0", "produce.rate must be a whole number from 1 to 10000000, without a unit"),
+            (TOPIC, "+produce.rate", "0", "value must be a whole number from 1 to 10000000, without a unit"),
             (GROUP, "+consumer.mode", "BROADCAST", "unsupported key: consumer.mode (did you mean consume.mode?)"),
             (GROUP, "+consume.mode", "BROADCASTING", "value is not in set: [SHARED, BROADCAST]"),
         ] {

@@ -143,8 +143,15 @@ impl Cleaner {
             let gone = delete_old(&Round { dispatched, ..*round }, at_once, clock, &pace, is_released)?;
             let oldest = round.log.segments().first().filter(|it| (dispatched..round.dispatched).contains(&it.end()));
             awaits_master |= oldest.is_some_and(|oldest| has_expired(oldest.path(), config, clock()));
-            if gone > 0 {
-                let start = round.log.range().start;
+            let start = round.log.range().start;
+            if gone > 0 && at_once && !round.has_tier {
+                tracing::warn!(
+                    files = gone,
+                    ?used,
+                    start,
+                    "the disk usage has forced the deletion of commit log files, whether or not their messages were consumed"
+                );
+            } else if gone > 0 {
                 tracing::info!(files = gone, at_once, asked, ?used, start, "expired commitlog files were deleted");
             } else if demand.delete {
                 tracing::debug!(?used, "the disk is filling up, but no commitlog file has expired");

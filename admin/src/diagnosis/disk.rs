@@ -16,6 +16,8 @@ use crate::{Broker, CommandLine};
 
 /// An early deletion explains the losses that are noticed within this time after it.
 const EARLY_DELETION_PERIOD: Duration = Duration::from_secs(24 * 3600);
+/// A topic is not listed if the largest one is more than so many times as large.
+const MAX_SIZE_RATIO: u64 = 100;
 const EARLY_DELETION_ADVICE: &str = "The disk usage forced the broker to delete them early, so a longer retention time does not help. \
     Limit the topic that fills the disk, or add disk space. With cleanFileForciblyEnable=false, a broker rejects sends \
     instead. See docs/runbooks.md#the-disk-fills.";
@@ -90,7 +92,7 @@ fn disk_filling(broker: &Broker, forecast: &DiskForecast) -> Finding {
             "or set cleanFileForciblyEnable=false to reject sends instead.",
         ),
     };
-    let summary = format!("Its disk is {usage}% full, and reaches {limit}% in about {time}. The broker then {effect}.");
+    let summary = format!("Its disk is {usage}% full, and exceeds {limit}% in about {time}. The broker then {effect}.");
     let severity =
         if forecast.rejects_sends || !forecast.endangered.is_empty() { Severity::Warning } else { Severity::Info };
     let mut losses = Vec::from_iter(&forecast.endangered);
@@ -107,15 +109,17 @@ fn disk_filling(broker: &Broker, forecast: &DiskForecast) -> Finding {
 
 /// Lists the topics, and adds the command that stops the fastest one at its present size.
 fn name_largest_topics(finding: &mut Finding, master: &Broker, topics: &[TopicSize], snapshot: &Snapshot) {
-    for size in topics {
+    let fastest = topics.iter().max_by_key(|size| size.bytes_per_second).filter(|size| size.bytes_per_second > 0);
+    let min_bytes = topics.iter().map(|size| size.bytes / MAX_SIZE_RATIO).max().unwrap_or(0);
+    for size in topics.iter().filter(|size| size.bytes >= min_bytes || Some(*size) == fastest) {
         let quota = size.quota_bytes.map(|quota| format!(" of its quota of {}", bytes(quota))).unwrap_or_default();
         let (topic, growth) = (&size.topic, bytes(size.bytes_per_second));
         finding.evidence.push(format!("topic {topic} has {}{quota}, and grows by {growth}/s", bytes(size.bytes)));
     }
     let can_be_limited =
         |size: &&TopicSize| snapshot.topic(&size.topic).is_some_and(|it| it.kind == TopicKind::Application);
-    let fastest = topics.iter().max_by_key(|size| size.bytes_per_second).filter(|size| size.bytes_per_second > 0);
     if let Some(size) = fastest.filter(can_be_limited) {
+        finding.advice += " The command alterTopic makes this broker reject the topic's sends at once, and the others at the same size.";
         let attribute = format!("+{QUOTA_BYTES}={}", size.bytes);
         finding.commands.insert(
             0,

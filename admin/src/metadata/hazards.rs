@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use remoting::attributes::retention;
+use remoting::attributes::{PRODUCE_RATE, QUOTA_BYTES, TopicLimits, retention};
 use remoting::body::topic::PERM_READ;
 use remoting::sharding::FAILOVER_BROKERS;
 use serde::Serialize;
@@ -161,6 +161,20 @@ impl Admin {
                 Err(error) => plan.hazards.push(Hazard::Unchecked { topic: topic(), error }),
             }
             plan.hazards.extend(self.ineffective_retention(&changes, &mut retentions).await);
+            let has_limit = |change: &&Change| {
+                [QUOTA_BYTES, PRODUCE_RATE]
+                    .iter()
+                    .any(|name| change.attribute_changes().contains_key(&format!("+{name}")))
+            };
+            if changes
+                .iter()
+                .find(|it| has_limit(it))
+                .is_some_and(|it| TopicLimits::of(name, &it.new.attributes()).is_none())
+            {
+                plan.hazards.push(Hazard::Note {
+                    text: format!("the limits of topic {name} have no effect: retries and dead letters always pass"),
+                });
+            }
             let removes_type = |change: &&Change| {
                 let is_default = |old: &Settings| old.is_of_type("NORMAL") || old.is_of_type("UNSPECIFIED");
                 change.origin.is_some()

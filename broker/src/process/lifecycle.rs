@@ -29,6 +29,7 @@ use crate::process::check;
 use crate::process::periodic;
 use crate::process::proxy_ports::{ProxyAddresses, ProxyPorts};
 use crate::reports::metrics::{Exporter, Source};
+use crate::reports::usage::UsageCounter;
 use crate::wiring::last_filters::LastFilters;
 use crate::wiring::parts::Parts;
 use crate::wiring::start_error::StartError;
@@ -151,12 +152,15 @@ async fn open(
         }
         Ok(())
     })?;
+    let mut usage_counter = UsageCounter::new(parts);
+    off_worker(|| usage_counter.begin_with_quotas());
     let listeners = Tasks::default();
     for server in servers {
         listeners.spawn("listener", server.run(listeners.stop_token()));
     }
     let tasks = Tasks::default();
     periodic::spawn(parts, &tasks);
+    tasks.spawn_job("topic-bytes", usage_counter);
     fencing::spawn(parts, &service, &tasks);
     let sessions = service.clone().run(tasks.stop_token());
     tasks.spawn("grpc-sessions", async move {

@@ -14,7 +14,6 @@ use crate::consume::pop::deadlines::PopDeadlines;
 use crate::consume::pull::cold_limits;
 use crate::consume::reset_notifier::{ResetNotifier, ResetNotifierParts};
 use crate::reports::backlog::RetentionGuard;
-use crate::reports::usage::UsageCounter;
 use crate::requests::handlers::restore_subscriptions;
 use crate::roles::failover::{CopiedCounter, LogRepair};
 use crate::roles::member_expiry::MemberExpiry;
@@ -143,7 +142,6 @@ impl TaskSpawner<'_> {
         let interval = |parts: &Parts| millis(parts.config.load().transaction_metric_flush_interval);
         self.every("transaction-counts-save", interval, |parts, _| parts.transactions.persist());
         self.every("statistics", |_| SECOND, update_statistics());
-        self.tasks.spawn_job("topic-bytes", UsageCounter::new(self.parts));
         self.tasks.spawn_job("offsets-save", save_offsets(self.parts));
     }
 

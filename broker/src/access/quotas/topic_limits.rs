@@ -51,6 +51,7 @@ impl Quotas {
     /// [settle](crate::metadata::stats::TopicUsage::settle) the reservation.
     pub(crate) fn admit_send(
         &self,
+        broker: &str,
         topic: &Topic,
         limits: TopicLimits,
         size: SendSize,
@@ -63,7 +64,7 @@ impl Quotas {
             let wait = Duration::from_nanos(self.buckets.wait(&take, now));
             if !wait.is_zero() {
                 let remark =
-                    format!("{TOPIC_LIMIT_REMARK}{name} exceeds {PRODUCE_RATE}={rate} on this broker, try again later");
+                    format!("{TOPIC_LIMIT_REMARK}{name} exceeds {PRODUCE_RATE}={rate} on {broker}, try again later");
                 return Err(TopicLimitExceeded { exceeded: Exceeded { key: PRODUCE_RATE, wait }, remark });
             }
             rate_take = Some(take);
@@ -72,7 +73,7 @@ impl Quotas {
             && let Err(bytes) = topic.usage.reserve(size.bytes, quota)
         {
             let remark = format!(
-                "{TOPIC_LIMIT_REMARK}{name} has {bytes} bytes on this broker, and this send would exceed {QUOTA_BYTES}={quota}"
+                "{TOPIC_LIMIT_REMARK}{name} has {bytes} bytes on {broker}, and this send would exceed {QUOTA_BYTES}={quota}"
             );
             return Err(TopicLimitExceeded { exceeded: Exceeded { key: QUOTA_BYTES, wait: FULL_TOPIC_DELAY }, remark });
         }

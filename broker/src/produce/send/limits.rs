@@ -40,7 +40,7 @@ impl Sender {
         // A malformed batch is rejected later.
         let messages = if request.fields.batch { batch::count(request.body).unwrap_or(1) } else { 1 };
         let size = SendSize { messages: messages as u64, bytes: request.body.len() as u64 };
-        if let Err(rejection) = quotas.admit_send(topic, limits, size) {
+        if let Err(rejection) = quotas.admit_send(&self.parts.identity.name, topic, limits, size) {
             if is_delivery_of_another_broker(request) {
                 return Ok(store()?);
             }

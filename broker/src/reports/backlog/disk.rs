@@ -22,6 +22,10 @@ impl BacklogCounter {
     /// Returns the forecast for the disk if it will soon reach its limit. It lists the losses of `groups`.
     pub(crate) fn disk_forecast(&self, groups: &[String]) -> Option<DiskForecast> {
         let limit = predict_disk_limit(&self.store, &self.store_config.load(), &self.topics.snapshot())?;
+        if limit.deleted_before.is_none() && self.store.health().disk_full {
+            // The broker rejects sends already, which `doctor` reports by itself.
+            return None;
+        }
         let mut endangered = Vec::new();
         if let Some(log_end) = limit.deleted_before {
             for group in groups.iter().filter(|group| self.reads_queues(group)) {

@@ -118,6 +118,14 @@ impl UsageCounter {
         }
     }
 
+    /// Does the first step at once if a topic has a quota, so that the first sends do not pass a full topic. The step is short,
+    /// so on a large store the count continues in the background.
+    pub(crate) fn begin_with_quotas(&mut self) {
+        if self.topics.snapshot().iter().any(|topic| topic.quota_bytes().is_some()) {
+            self.work(Instant::now());
+        }
+    }
+
     fn is_pass_due(&self, now: Instant) -> bool {
         self.last.as_ref().is_none_or(|last| {
             let may_change = last.needs_repetition || last.log != self.store.log_range();

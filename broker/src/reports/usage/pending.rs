@@ -94,7 +94,13 @@ impl PendingBytes {
     /// Counts the records before `log_end`, or breaks at the deadline.
     pub(super) fn count_new_records(&mut self, log_end: u64, deadline: Instant) -> ControlFlow<()> {
         for (holder, queue) in holding_queues(&self.store.clone()) {
-            let next = self.new_records.get(&(holder, queue.id())).copied().unwrap_or(0);
+            // A queue that was removed after its messages had expired begins at 0 again.
+            let next = self
+                .new_records
+                .get(&(holder, queue.id()))
+                .copied()
+                .filter(|next| *next <= queue.max_offset())
+                .unwrap_or(0);
             if next < queue.max_offset() {
                 let mut offsets = next..first_offset_from(&queue, log_end);
                 let progress = self.count(holder, &queue, &mut offsets, RecordAge::New, deadline);

@@ -115,7 +115,10 @@ async fn the_tools_sum_up_two_masters_and_show_a_user_only_its_topics() {
     assert!(!mqadmin.ok("topicStatus -t orders").await.stdout.contains("ytes"), "Java's columns stay as they are");
 
     let total = admin::diagnosis::units::bytes(first + second);
-    assert_has(&mqadmin.ok("top --view topics --interval 100ms").await.stdout, &["BYTES", "GROWTH", &total, "secret"]);
+    assert_has(
+        &mqadmin.ok("top --view topics --interval 100ms").await.stdout,
+        &["BYTES", "GROWTH", "0%", &total, "secret"],
+    );
     let request = test_cluster::requests::request(remoting::RequestCode::GET_DIAGNOSTICS, &[("part", "sizes")]);
     let sizes = cluster.client(0).as_user(VIEWER.0, VIEWER.1).ok(request).await;
     assert!(!String::from_utf8_lossy(&sizes.body).contains("secret"));

@@ -61,18 +61,19 @@ async fn doctor_warns_before_an_early_deletion_and_explains_it_afterwards() {
         &findings(&mqadmin, "disk-filling").await,
         &[
             r#""severity":"warning""#,
-            "reaches 85% in about",
+            "exceeds 85% in about",
             "group billing would lose 20 unread messages of orders",
             "group billing would lose 5 pending dead letters",
             "alterTopic -c C1 -t clicks -a '+quota.bytes=",
         ],
     );
     cluster.client(0).update_config("cleanFileForciblyEnable", false).await;
-    assert_has(&findings(&mqadmin, "disk-filling").await, &["reaches 90% in about", "rejects all sends"]);
+    assert_has(&findings(&mqadmin, "disk-filling").await, &["exceeds 90% in about", "rejects all sends"]);
     cluster.client(0).update_config("cleanFileForciblyEnable", true).await;
 
     flood(&cluster, 0.87).await;
     eventually(async || findings(&mqadmin, "expired-messages").await.contains("5 pending dead letters")).await;
+    eventually(async || cluster.log(0).contains("the disk usage has forced the deletion")).await;
     for cause in ["expired-messages", "offset-past-retention"] {
         let finding = findings(&mqadmin, cause).await;
         assert_has(&finding, &["billing", "The disk usage forced", "cleanFileForciblyEnable=false"]);

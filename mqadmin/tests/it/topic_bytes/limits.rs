@@ -28,7 +28,7 @@ fn large_message(topic: &str, properties: &str) -> Command {
 #[track_caller]
 fn assert_rejected(response: &Command, topic: &str, limit: &str) {
     assert_eq!(ResponseCode(response.code), ResponseCode::SERVICE_NOT_AVAILABLE, "{response:?}");
-    assert_has(response.remark.as_deref().unwrap(), &["[QUOTA]", topic, limit]);
+    assert_has(response.remark.as_deref().unwrap(), &["[QUOTA]", topic, limit, "on bk1"]);
 }
 
 /// Repeats a send until the quota rejects it.
@@ -68,6 +68,7 @@ async fn the_quota_holds_for_every_kind_of_send_through_a_proxy_and_after_a_rest
 
     cluster.broker(0).kill();
     cluster.broker(0).start().await;
+    // On a slow machine the first step of the count may end before the last topic.
     eventually(async || reported_bytes(&cluster, 0).await.is_some()).await;
     for (topic, request) in sends {
         assert_rejected(&cluster.client(0).call(request).await, topic, "quota.bytes");
@@ -192,6 +193,8 @@ async fn a_file_sets_the_limits_and_invalid_or_ineffective_values_are_explained(
     let attributes = topic_config(&cluster, 1, "orders").await["attributes"].take();
     assert_eq!(attributes, serde_json::json!({"quota.bytes": "10000000000", "produce.rate": "500"}));
 
+    cluster.create_topic(create_topic("%DLQ%billing", 1), [0, 1]).await;
+    assert_has(&mqadmin.ok("alterTopic -c C1 -t %DLQ%billing -a +quota.bytes=1").await.stderr, &["have no effect"]);
     let too_long = mqadmin.ok("alterTopic -c C1 -t orders -a +retention.hours=720").await;
     assert_has(&too_long.stderr, &["warning", "fileReservedTime=72"]);
     assert_eq!(mqadmin.ok("alterTopic -c C1 -t orders -a +retention.hours=72").await.stderr, "");

@@ -123,8 +123,7 @@ fn figures(sample: &Sample, topic: &str, stats: &Partial<TopicStats>, oldest: &R
 }
 
 fn size_figure(size: Option<&TotalSize>) -> Markup {
-    let brokers = size.into_iter().flat_map(|size| size.brokers.values());
-    let fullest = brokers.filter_map(|part| Some(part.bytes as f64 / part.quota_bytes? as f64)).reduce(f64::max);
+    let fullest = size.and_then(TotalSize::quota_usage);
     let growth = size.map(|size| format!("grows by {}", size.describe_growth()));
     let notes = growth.into_iter().chain(fullest.map(|share| format!("{} of its quota", units::percent(share))));
     ui::stat("Size", ui::or_unknown(size.map(TotalSize::describe_bytes)), Vec::from_iter(notes).join(", "))

@@ -38,7 +38,7 @@ impl View {
     pub(super) fn columns(self) -> &'static [&'static str] {
         match self {
             View::Groups => &["GROUP", "LAG", "AGE", "IN", "OUT", "MEMBERS", "DIAGNOSIS", "MODE", "RETRIES", "DEAD"],
-            View::Topics => &["TOPIC", "IN", "MESSAGES", "QUEUES", "BYTES", "GROWTH"],
+            View::Topics => &["TOPIC", "IN", "MESSAGES", "QUEUES", "BYTES", "GROWTH", "QUOTA"],
             View::Brokers => &["BROKER", "ADDRESS", "ROLE", "IN", "OUT", "DISK", "DIAGNOSIS", "FREE"],
         }
     }
@@ -155,6 +155,7 @@ fn group(group: &GroupState, finding: Option<&Finding>) -> Row {
 }
 
 fn topic(topic: &TopicState, size: Option<&TotalSize>) -> Row {
+    let quota_usage = size.and_then(TotalSize::quota_usage);
     let queues = (!topic.brokers.is_empty()).then(|| topic.queues());
     let queues = Cell::number(queues.map(|queues| queues as f64), or_unknown(queues, number));
     let cells = vec![
@@ -164,6 +165,7 @@ fn topic(topic: &TopicState, size: Option<&TotalSize>) -> Row {
         queues,
         Cell::number(size.map(|size| size.bytes as f64), or_unknown(size, TotalSize::describe_bytes)),
         Cell::number(size.map(|size| size.bytes_per_second as f64), or_unknown(size, TotalSize::describe_growth)),
+        Cell::number(Some(quota_usage.unwrap_or(-1.0)), quota_usage.map_or_else(|| "-".to_owned(), percent)),
     ];
     Row { key: topic.name.clone(), cells, finding: None }
 }
