@@ -10,6 +10,7 @@ use workers::clock::{Step, StepDetector};
 use workers::{Now, Periodic, Tasks};
 
 use crate::access::clients::ScanClock;
+use crate::base::names::DLQ_PREFIX;
 use crate::consume::pop::deadlines::PopDeadlines;
 use crate::consume::pull::cold_limits;
 use crate::consume::reset_notifier::{ResetNotifier, ResetNotifierParts};
@@ -308,7 +309,9 @@ fn save_clock_gap() -> impl FnMut(&Parts, Now) {
 }
 
 fn remove_deleted_losses(parts: &Parts, _: Now) {
-    parts.stats.expired.retain(|topic, group| parts.topics.contains(topic) && parts.groups.contains(group));
+    // The dead letters of member groups count under the name of their parent's topic, which need not exist.
+    let exists = |topic: &str| parts.topics.contains(topic) || topic.starts_with(DLQ_PREFIX);
+    parts.stats.expired.retain(|topic, group| exists(topic) && parts.groups.contains(group));
 }
 
 fn flush_ops(parts: &Parts, _: Now) {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use config::member_groups::public_name;
 use store::Queue;
 
 use crate::base::identity::Identity;
@@ -44,7 +45,7 @@ impl DeadLetterExpiry {
         if first_lost < min_offset && !self.identity.role.is_slave() {
             let count = min_offset.abs_diff(first_lost);
             tracing::warn!(group, count, "retention has deleted dead letters that nobody had read or redriven");
-            self.stats.expired.add(queue.topic(), group, count);
+            self.stats.expired.add(&names::dlq_topic(public_name(group)), group, count);
         }
     }
 

@@ -1,5 +1,6 @@
 //! Topics, and the messages put into them.
 
+use config::member_groups::is_topic_of_member;
 use program::metrics::Series;
 use remoting::{Histogram, RequestCode};
 
@@ -16,8 +17,10 @@ pub(in crate::reports::metrics) fn number(scrape: &Scrape, series: &mut Series<'
     series.add(&[], scrape.topics.len());
 }
 
+/// The topics of member groups have no series, because each broadcast client would add its own.
 pub(in crate::reports::metrics) fn log_bytes(scrape: &Scrape, series: &mut Series<'_>) {
-    for topic in scrape.topics.iter().filter(|topic| topic.usage.bytes() > 0) {
+    for topic in scrape.topics.iter().filter(|topic| topic.usage.bytes() > 0 && !is_topic_of_member(&topic.topic_name))
+    {
         series.add(&[&topic.topic_name], topic.usage.bytes());
     }
 }
