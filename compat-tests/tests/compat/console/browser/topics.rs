@@ -43,7 +43,7 @@ fn size_and_quota(window: &Window, cluster: &Cluster) {
     window.visit("/topic?name=refunds&tab=queues");
     window.assert_text(".stats", "0% of its quota");
     window.visit("/topics");
-    window.assert_text("tbody", "B/s");
+    window.assert_text("tbody", " KiB");
 }
 
 pub(super) fn delete_and_recreate(window: &Window, cluster: &Cluster) {
