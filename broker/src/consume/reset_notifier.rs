@@ -19,7 +19,7 @@ use remoting::{Command, Language, header};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 
-use crate::access::clients::{Client, Consumers, RunningInfoRequest};
+use crate::access::clients::{Client, ClientThreading, Consumers, RunningInfoRequest};
 use crate::access::push;
 use crate::base::identity::Identity;
 use crate::base::limits::decode_body;
@@ -29,6 +29,9 @@ use crate::metadata::tables::offsets::Offsets;
 const QUESTION_INTERVAL: Duration = Duration::from_secs(4);
 /// A reset that has waited for so long is probably for a suspended consumer, and this becomes the time between questions.
 const SLOW_QUESTION_INTERVAL: Duration = Duration::from_secs(30);
+/// A question can [block Java's client](ClientThreading) until the first pull of each idle queue has timed out, which gives
+/// the queue an offset. The blocked client closes its connection and so loses those pulls, so each new connection gets this time.
+const FIRST_PULLS_TIMEOUT: Duration = Duration::from_secs(25);
 /// Java's client stops pulling above this number of messages by default, and Go's client a little later.
 const DEFAULT_MAX_CACHED_MESSAGES: i64 = 1000;
 
@@ -50,13 +53,14 @@ pub(crate) struct ResetNotifier {
 struct WaitingGroup {
     /// The time of the latest reset, or the later time at which the group has connected.
     since: Instant,
-    asked_at: Instant,
+    checked_at: Instant,
     /// The latest question to each connection.
     questions: HashMap<u64, CacheQuestion>,
 }
 
 struct CacheQuestion {
     request: RunningInfoRequest,
+    asked_at: Instant,
     /// The member's latest response has reported these caches of reset queues.
     caches: Arc<Mutex<Caches>>,
 }
@@ -111,32 +115,28 @@ impl ResetNotifier {
         }
         for name in BTreeSet::from_iter(self.parts.offsets.groups_with_resets()) {
             let Some(reset_at) = self.parts.latest_reset(&name) else { continue };
-            let new = || WaitingGroup { since: now, asked_at: now, questions: HashMap::new() };
+            let new = || WaitingGroup { since: now, checked_at: now, questions: HashMap::new() };
             let mut group = known.remove(&name).unwrap_or_else(new);
             group.since = group.since.max(reset_at);
-            let is_old = now - group.since > SLOW_QUESTION_INTERVAL;
-            let interval = if is_old { SLOW_QUESTION_INTERVAL } else { QUESTION_INTERVAL };
-            if now - group.asked_at.max(group.since) >= interval {
-                group.asked_at = now;
-                self.ask_members(&name, &mut group.questions);
+            if now - group.checked_at.max(group.since) >= QUESTION_INTERVAL {
+                group.checked_at = now;
+                self.ask_members(&name, &mut group, now);
             }
             self.groups.insert(name, group);
         }
     }
 
-    fn ask_members(&self, group: &Arc<str>, questions: &mut HashMap<u64, CacheQuestion>) {
-        let mut earlier = std::mem::take(questions);
-        let members = self.parts.consumers.membership(group).into_iter().flat_map(|it| it.members);
-        for client in members.map(|member| member.client) {
-            if client.conn.protocol() != Protocol::Remoting || !matches!(client.language, Language::JAVA | Language::GO)
-            {
-                continue;
-            }
+    fn ask_members(&self, name: &Arc<str>, group: &mut WaitingGroup, now: Instant) {
+        let is_old = now - group.since > SLOW_QUESTION_INTERVAL;
+        let is_recent = |question: &CacheQuestion| is_old && now - question.asked_at < SLOW_QUESTION_INTERVAL;
+        let mut earlier = std::mem::take(&mut group.questions);
+        let members = self.parts.consumers.membership(name).into_iter().flat_map(|it| it.members);
+        for client in members.map(|member| member.client).filter(can_be_asked) {
             let question = match earlier.remove(&client.conn.id()) {
-                Some(question) if question.request.is_open() => Some(question),
-                question => self.ask(group, &client, question.map(|it| it.caches).unwrap_or_default()),
+                Some(question) if question.request.is_open() || is_recent(&question) => Some(question),
+                question => self.ask(name, &client, question.map(|it| it.caches).unwrap_or_default()),
             };
-            questions.extend(question.map(|question| (client.conn.id(), question)));
+            group.questions.extend(question.map(|question| (client.conn.id(), question)));
         }
     }
 
@@ -151,8 +151,17 @@ impl ResetNotifier {
             }
         };
         let request = RunningInfoRequest::send(&self.parts.runtime, &client.conn, group, Some(&client.id), on_response);
-        Some(CacheQuestion { request: request.ok()?, caches })
+        Some(CacheQuestion { request: request.ok()?, asked_at: Instant::now(), caches })
     }
+}
+
+fn can_be_asked(client: &Client) -> bool {
+    client.conn.protocol() == Protocol::Remoting
+        && match ClientThreading::of_version(client.language, client.version) {
+            ClientThreading::IoThread => true,
+            ClientThreading::CallbackThread => client.conn.age() >= FIRST_PULLS_TIMEOUT,
+            ClientThreading::NotJava => client.language == Language::GO,
+        }
 }
 
 impl ResetNotifierParts {

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Waker;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use parking_lot::{Mutex, MutexGuard};
@@ -63,6 +63,12 @@ impl ConnHandle {
     /// Returns the id of the connection, which is unique in this process.
     pub fn id(&self) -> u64 {
         self.0.id
+    }
+
+    /// Returns the time since the connection was opened.
+    #[doc(hidden)]
+    pub fn age(&self) -> Duration {
+        self.0.opened_at.elapsed()
     }
 
     /// Returns the address of the TCP peer, which is stored with messages.
@@ -157,6 +163,7 @@ impl ConnHandle {
 /// The state of a connection. It outlives the connection's task.
 pub(crate) struct ConnShared {
     pub(crate) id: u64,
+    opened_at: Instant,
     pub(crate) peer: SocketAddr,
     pub(crate) local: SocketAddr,
     /// The client's address, if a PROXY header has arrived.
@@ -246,6 +253,7 @@ impl ConnShared {
     ) -> ConnShared {
         ConnShared {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            opened_at: Instant::now(),
             peer,
             local,
             proxied: OnceLock::new(),

@@ -38,8 +38,12 @@ pub(crate) enum ClientThreading {
 
 impl ClientThreading {
     pub(crate) fn of(request: &Request<'_>) -> ClientThreading {
-        match request.language {
-            Language::JAVA if request.version < V5_2_0 => ClientThreading::IoThread,
+        ClientThreading::of_version(request.language, request.version)
+    }
+
+    pub(crate) fn of_version(language: Language, version: i32) -> ClientThreading {
+        match language {
+            Language::JAVA if version < V5_2_0 => ClientThreading::IoThread,
             Language::JAVA => ClientThreading::CallbackThread,
             _ => ClientThreading::NotJava,
         }
