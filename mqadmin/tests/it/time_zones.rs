@@ -21,7 +21,7 @@ async fn a_reset_by_local_time_replays_under_each_spelling_of_the_zone() {
         ("JAVA_TOOL_OPTIONS", "-Xmx1g -Duser.timezone=GMT+08:00", "GMT+08:00"),
         ("TZ", "Asia/Shanghai", "Asia/Shanghai"),
         ("TZ", "GMT+8", "GMT+8"),
-        ("TZ", "CST-8", "CST-8"),
+        ("TZ", "CST-8", "the POSIX rule CST-8"),
     ] {
         let reset = format!("resetOffsetByTime -g billing -t orders -s {time}");
         let output = mqadmin.with_env("TZ", "America/Chicago").with_env(variable, value).ok(&reset).await;
