@@ -7,11 +7,14 @@ use serde_json::{Value, json};
 use test_cluster::requests::{self, create_group, create_topic, heartbeat, pop, pull, request, set};
 use test_cluster::responses::json;
 use test_cluster::{Builder, Cluster, Fault, Mqadmin, TestClient};
+use test_support::eventually;
 
 use crate::{assert_has, start};
 
 const SKIP: &str = "skip -g billing -t orders";
 const DEAD_LETTERS: &str = "%DLQ%billing";
+/// The broker asks a client of this version for its cache at once, also on a new connection.
+const V4_9_8: i32 = 409;
 
 /// Starts two masters. Queue 0 of the first has the messages `A` to `D`, whose bodies and ids are equal.
 async fn start_with_messages(builder: Builder) -> (Cluster, Mqadmin, TestClient) {
@@ -66,7 +69,7 @@ async fn a_skipped_message_is_one_dead_letter_that_can_be_located_and_redriven()
     assert_eq!((offset(&master).await, master.max_offset(DEAD_LETTERS, 0).await), (Some(1), 0));
 
     assert_has(&mqadmin.ok(&format!("{SKIP} B")).await.stdout, &["skipped B at offset 1 of orders queue 0 on bk1"]);
-    assert_has(&cluster.log(0), &["old_offset=1"]);
+    eventually(async || cluster.log(0).contains("old_offset=1")).await;
     for options in ["B", "-b bk1 -q 0 -o 1"] {
         assert_has(&mqadmin.ok(&format!("{SKIP} {options}")).await.stdout, &["already a dead letter"]);
     }
@@ -257,10 +260,8 @@ async fn a_reset_ends_a_long_poll_and_logs_the_old_offsets() {
     master.send("orders", 0, "", "E").await;
     assert_eq!(master.response(other).await.get("nextBeginOffset"), Some("5"));
     mqadmin.ok("skipAccumulatedMessage -g billing -t orders").await;
-    assert_has(
-        &cluster.log(0),
-        &["old_offsets={0: 3} new_offsets={0: 1}", "old_offsets={0: 1, 1: 0} new_offsets={0: 5, 1: 0}"],
-    );
+    let lines = ["old_offsets={0: 3} new_offsets={0: 1}", "old_offsets={0: 1, 1: 0} new_offsets={0: 5, 1: 0}"];
+    eventually(async || lines.iter().all(|line| cluster.log(0).contains(line))).await;
 }
 
 /// Returns the report of a Java consumer that caches so many messages of queue 0 on a broker.
@@ -276,7 +277,10 @@ async fn only_the_member_with_a_full_cache_is_notified_of_a_reset() {
     let (cluster, mqadmin, master) = start_with_messages(Cluster::builder()).await;
     let members = [("bk1", 2), ("bk2", 4), ("bk1", 4)].map(|cache| (cluster.client(0), cache));
     for (number, (member, _)) in members.iter().enumerate() {
-        join(member, &format!("member-{number}"), |_| {}).await;
+        let mut request = heartbeat(&format!("member-{number}"), "billing", &["orders"]);
+        request.version = V4_9_8;
+        member.ok(request).await;
+        member.ok(pull("billing", "orders", 0, 0, "*")).await;
     }
     mqadmin.ok("resetOffsetByTime -g billing -t orders -b bk1 -q 0 -o 1").await;
     assert_has(&mqadmin.wait_for_finding("stuck-queue").await, &["A reset of 1 queue is waiting"]);
@@ -293,7 +297,7 @@ async fn only_the_member_with_a_full_cache_is_notified_of_a_reset() {
         notification.body,
         r#"{"offsetTable":{{"brokerName":"bk1","queueId":0,"topic":"orders"}:1}}"#.as_bytes()
     );
-    assert_eq!(cluster.log(0).matches("is notified of a reset").count(), 1);
+    eventually(async || cluster.log(0).matches("is notified of a reset").count() == 1).await;
 
     // The member's commit of the new offset ends the reset, so that its pull does not restart the queue again.
     for offset in [0, 1] {
