@@ -169,7 +169,8 @@ impl UsageCounter {
         };
         let mut remaining: Vec<_> = self.topics.snapshot().into_iter().map(with_reservations).collect();
         remaining.sort_by_key(|(topic, _)| topic.quota_bytes().is_some());
-        // The end is read after the reservations, so that their records are before it.
+        // The end is read after the reservations, so that their records are before it. Only a send that is being stored
+        // right now can be later. It is then missing from the quota until the next pass.
         let log = self.store.log_range().start..self.store.appended();
         Pass {
             began,

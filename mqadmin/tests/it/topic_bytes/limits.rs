@@ -58,7 +58,9 @@ async fn the_quota_holds_for_every_kind_of_send_through_a_proxy_and_after_a_rest
         cluster.create_topic(with_quota(topic), [0]).await;
         fill_quota(&proxy, topic, request.clone()).await;
         let bytes = scanned_bytes(&cluster, 0, &BTreeMap::new())[*topic];
-        assert!((QUOTA - BODY_BYTES as u64..=QUOTA + 2 * MAX_OVERHEAD).contains(&bytes), "{topic} has {bytes} bytes");
+        // A count misses a send that is being stored when it begins, so one more message may pass.
+        let message_bytes = BODY_BYTES as u64 + 2 * MAX_OVERHEAD;
+        assert!((QUOTA - BODY_BYTES as u64..=QUOTA + message_bytes).contains(&bytes), "{topic} has {bytes} bytes");
     }
     let grpc = sdk::connect(cluster.proxy(0).grpc_addr(), "producer").await;
     let status = sdk::try_send(&grpc, sdk::message("plain", &part.repeat(2))).await.status.unwrap();
