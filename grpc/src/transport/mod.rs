@@ -3,6 +3,7 @@
 //! | | |
 //! | --- | --- |
 //! | `http2` | HTTP/2 settings and shutdown |
+//! | `address_list` | the requests of Go clients with several addresses |
 //! | `executor`, `send_turns` | when calls run |
 //! | `methods` | the table of methods |
 //! | `standard` | gRPC's health and reflection services |
@@ -12,6 +13,7 @@
 //! | `connection` | what the calls of a connection share |
 //! | `statistics` | counters for metrics |
 
+mod address_list;
 mod call;
 mod codec;
 mod connection;
