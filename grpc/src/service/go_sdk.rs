@@ -1,8 +1,9 @@
-//! Prevents the effects of three faults of Apache's Go SDK (5.1.4). The other SDKs see none of this.
+//! Prevents the effects of some faults of Apache's Go SDK (5.1.4). The other SDKs see none of this.
 //!
 //! | the SDK | so the service |
 //! | --- | --- |
 //! | repeats a send on the same endpoint, and blocks all its calls while it connects to one that is down | names only the dialled endpoint in routes |
+//! | signs a repeated send twice, which nginx rejects | chooses another broker itself if a send cannot reach the first |
 //! | continues with a batch while a failed ordered message waits for its retry | gives ordered push consumers one message at a time |
 //! | reopens a broken telemetry stream only every five minutes | tells brokers that the producer cannot get transaction checks |
 
@@ -18,7 +19,7 @@ use crate::Caller;
 use crate::backend::{BrokerRoute, GrpcPort, MasterStatus, MissingStream, TopicRoute};
 use crate::proto::ClientType;
 
-fn is_go_sdk(caller: &Caller) -> bool {
+pub(super) fn is_go_sdk(caller: &Caller) -> bool {
     caller.language() == Language::GO
 }
 

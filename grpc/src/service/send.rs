@@ -20,6 +20,7 @@ use remoting::header::SendRequest;
 use remoting::sharding::NoQueue;
 use smallvec::SmallVec;
 
+use super::go_sdk::is_go_sdk;
 use super::transaction::TransactionId;
 use super::{Service, validate};
 use crate::backend::{Access, Sent, ShardedRoute, TopicRoute, TopicType, Traffic};
@@ -75,7 +76,16 @@ impl Service {
         let mut entries = Vec::with_capacity(messages.len());
         let mut status = Status::OK;
         for batch in messages.chunks(if self.is_batch(topic, &messages) { messages.len() } else { 1 }) {
-            match self.store(caller, target, batch).await {
+            let mut result = self.store(caller, target, batch).await;
+            for _ in 1..target.route.brokers.len() {
+                let can_move = |error: &Error| batch[0].sharding_key.is_none() && was_never_sent(error);
+                if !result.as_ref().is_err_and(can_move) || !is_go_sdk(caller) {
+                    break;
+                }
+                // The selector now avoids the broker that is down.
+                result = Box::pin(self.store(caller, target, batch)).await;
+            }
+            match result {
                 Ok((broker, sent)) => {
                     if self.backend.is_traced(topic) {
                         self.trace_send(caller, target, broker, batch, &sent);
@@ -169,13 +179,18 @@ impl Service {
             _ => {}
         }
         sent.map(|sent| (name, sent)).map_err(|error| match first.sharding_key {
-            Some(_) if is_unregistered(&error) || is_connect_error(&error) => {
+            Some(_) if was_never_sent(&error) => {
                 let reason = NoQueue::BrokerUnavailable(name.into());
                 Error::new(Code::InternalServerError, format!("{reason} ({error})"))
             }
             _ => error,
         })
     }
+}
+
+/// Whether a send has failed before it reached its broker, so that a repetition cannot store a duplicate.
+fn was_never_sent(error: &Error) -> bool {
+    is_unregistered(error) || is_connect_error(error)
 }
 
 /// Where the messages of a request go.

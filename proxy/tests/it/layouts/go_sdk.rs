@@ -56,12 +56,13 @@ async fn only_go_clients_reach_all_masters_through_the_dialled_one() {
     cluster.wait("the member on the other master", is_member).await;
 
     cluster.broker(1).stop().await;
+    // The server chooses another broker, because nginx would reject the SDK's own retry.
+    let end = cluster.client(0).max_offset("T", 0).await;
     for _ in 0..4 {
-        // The SDK repeats a failed send at once, on the same endpoint.
-        if code(&try_send(&go, message("T", GO)).await.status) != Code::Ok {
-            send(&go, message("T", GO)).await;
-        }
+        send(&go, message("T", GO)).await;
     }
+    let has_each_once = async || (cluster.client(0).max_offset("T", 0).await == end + 4).then_some(());
+    cluster.wait("each message once", has_each_once).await;
 }
 
 /// Checks that a Go client which has dialled the first broker gets the masters' own addresses, and can send.
