@@ -42,6 +42,14 @@ impl LoadBalancer {
         LoadBalancer::start(LoadBalancer::program("haproxy"), &["-db", "-n", "1000", "-f"], config)
     }
 
+    /// HAProxy in TCP mode, which balances connections and tries the next server if one is down.
+    pub fn haproxy_tcp(servers: &[SocketAddr]) -> LoadBalancer {
+        let servers: String = (0..).zip(servers).map(|(id, it)| format!("server s{id} {it}\n")).collect();
+        let options = "option redispatch 1\ntimeout connect 5s\ntimeout client 10m\ntimeout server 10m";
+        let config = |address| format!("listen grpc\nmode tcp\n{options}\nbind {address}\n{servers}");
+        LoadBalancer::start(LoadBalancer::program("haproxy"), &["-db", "-n", "1000", "-f"], config)
+    }
+
     /// The address for clients.
     pub fn addr(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.port.number()).into()

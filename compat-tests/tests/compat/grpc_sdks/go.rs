@@ -1,11 +1,13 @@
 //! The effects of the Go SDK's faults, which the servers prevent.
 
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use compat_tests::harness::sdk::{Client, Kind, Outcome, Sdk};
-use compat_tests::harness::{ServerKind, until};
+use compat_tests::harness::{Broker, ServerKind, until};
 use remoting::{Command, RequestCode};
 use test_cluster::requests;
+use test_support::LoadBalancer;
 
 use super::MQPROXY;
 use super::cluster::{Access, Cluster, FrontEnd};
@@ -25,8 +27,6 @@ fn no_send_fails_or_stalls_when_a_master_behind_mqproxy_stops() {
 }
 
 fn send_while_a_master_stops(front_end: FrontEnd) {
-    /// This time includes several heartbeats and a refresh of the route, which each connect to all endpoints.
-    const SENDING_TIME: Duration = Duration::from_secs(45);
     let mut cluster = Cluster::start(ServerKind::FerroMq, front_end, Access::Protected).with_second_master();
     let topic = cluster.topic(Sdk::Go, "NORMAL");
     let producer = cluster.client(Sdk::Go, Kind::Producer, &topic, &[DEFAULT_TIMEOUT]);
@@ -34,21 +34,70 @@ fn send_while_a_master_stops(front_end: FrontEnd) {
         producer.send("before", &[]);
         cluster.offset_of_second_master(&topic.name) > 0
     });
-    let mut master = cluster.second_master.take().expect("a second master");
-    let (count, slowest) = std::thread::scope(|scope| {
+    send_during_stop(&producer, cluster.second_master.as_mut().expect("a second master"), "during");
+}
+
+#[test]
+#[ignore = "slow"]
+fn clients_with_a_list_of_both_masters_continue_when_either_stops() {
+    restart_each_master(|masters| (masters.map(|it| it.to_string()).join(";"), None));
+}
+
+#[test]
+#[ignore = "slow"]
+fn clients_behind_a_tcp_load_balancer_continue_when_either_master_stops() {
+    restart_each_master(|masters| {
+        let balancer = LoadBalancer::haproxy_tcp(&masters);
+        (balancer.addr().to_string(), Some(balancer))
+    });
+}
+
+/// After the first stop all clients use the second master, so the second stop takes the server of each of them.
+fn restart_each_master(endpoint_of: impl FnOnce([SocketAddr; 2]) -> (String, Option<LoadBalancer>)) {
+    let mut cluster = Cluster::start(ServerKind::FerroMq, FrontEnd::Broker, Access::Protected).with_second_master();
+    let topic = cluster.topic(Sdk::Go, "NORMAL");
+    let second_master = cluster.second_master.as_ref().expect("a second master").address();
+    let (endpoint, _balancer) = endpoint_of([cluster.servers.broker(), second_master].map(|it| it.parse().unwrap()));
+    let start = |kind| cluster.client(Sdk::Go, kind, &topic, &[("endpoint", &endpoint), DEFAULT_TIMEOUT]);
+    let [producer, consumer] = [Kind::Producer, Kind::Push].map(start);
+    let namesrv = &cluster.servers.namesrv;
+    for (name, master) in [("broker-a", &mut cluster.servers.broker), ("broker-b", &mut cluster.second_master)] {
+        let master = master.as_mut().expect("a master");
+        let mut unconsumed = send_during_stop(&producer, master, name);
+        // The last message is on the master that runs. The other one may hold some of the first messages.
+        let last = unconsumed.last().expect("a message").clone();
+        while unconsumed.contains(&last) {
+            let message = consumer.consume();
+            unconsumed.retain(|body| body != message.body());
+        }
+        master.start_again(&[namesrv]);
+        while !unconsumed.is_empty() {
+            let message = consumer.consume();
+            unconsumed.retain(|body| body != message.body());
+        }
+    }
+}
+
+/// Sends while a master stops and afterwards, and returns the bodies. No send may fail or wait for a timeout.
+fn send_during_stop(producer: &Client, master: &mut Broker, prefix: &str) -> Vec<String> {
+    /// This time includes several heartbeats and a refresh of the route, which each connect to all endpoints.
+    const SENDING_TIME: Duration = Duration::from_secs(45);
+    let (mut sent, mut slowest) = (Vec::new(), Duration::ZERO);
+    std::thread::scope(|scope| {
         scope.spawn(|| master.stop());
-        let (begin, mut count, mut slowest) = (Instant::now(), 0, Duration::ZERO);
+        let begin = Instant::now();
         while begin.elapsed() < SENDING_TIME {
-            let start = Instant::now();
-            producer.send("during", &[]);
-            (count, slowest) = (count + 1, slowest.max(start.elapsed()));
+            let (start, body) = (Instant::now(), format!("{prefix}-{}", sent.len()));
+            producer.send(&body, &[]);
+            slowest = slowest.max(start.elapsed());
+            sent.push(body);
             // The sends are dense while the master stops, and leave the processor to other tests afterwards.
             std::thread::sleep(begin.elapsed() / 200);
         }
-        (count, slowest)
     });
-    println!("{front_end:?}: the slowest of {count} sends took {slowest:.1?}");
+    println!("{prefix}: the slowest of {} sends took {slowest:.1?}", sent.len());
     assert!(slowest <= Duration::from_secs(3), "{slowest:?}");
+    sent
 }
 
 #[test]
