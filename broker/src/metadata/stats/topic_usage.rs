@@ -1,8 +1,8 @@
 //! What a topic has in the commit log. `reports/usage/` counts it in the background.
 
 use std::num::NonZeroU64;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 /// The bytes of one topic. Only the sends to a topic with `quota.bytes` use this type.
 #[derive(Debug, Default)]
@@ -10,8 +10,10 @@ pub(crate) struct TopicUsage {
     bytes: AtomicU64,
     /// The part of `bytes` that does not count for the quota.
     outdated_bytes: AtomicU64,
-    /// The bytes that sends have reserved since the last count began.
-    reserved_bytes: AtomicI64,
+    /// The bytes of the sends that the last count may lack.
+    reserved_bytes: AtomicU64,
+    /// The part of `reserved_bytes` that is in the commit log already.
+    settled_bytes: AtomicU64,
     /// The bits of an `f64`.
     bytes_per_second: AtomicU64,
 }
@@ -21,8 +23,8 @@ pub(crate) struct TopicUsage {
 pub(crate) struct UsageCount {
     pub(crate) bytes: u64,
     pub(crate) outdated_bytes: u64,
-    /// The result of [`TopicUsage::reserved_bytes`] before the count. The count includes these bytes.
-    pub(crate) included_reservations: i64,
+    /// The result of [`TopicUsage::settled_bytes`] before the count. The count includes these bytes.
+    pub(crate) settled_bytes: u64,
     pub(crate) bytes_per_second: f64,
 }
 
@@ -36,38 +38,66 @@ impl TopicUsage {
         f64::from_bits(self.bytes_per_second.load(Relaxed))
     }
 
-    pub(crate) fn reserved_bytes(&self) -> i64 {
-        self.reserved_bytes.load(Relaxed)
+    /// Returns the reserved bytes that a count includes if it reads the end of the commit log after this call.
+    pub(crate) fn settled_bytes(&self) -> u64 {
+        self.settled_bytes.load(Acquire)
     }
 
     /// Returns the bytes that count for the quota.
     pub(crate) fn charged_bytes(&self) -> u64 {
-        self.charged_with(self.reserved_bytes())
+        self.charged_with(self.reserved_bytes.load(Acquire))
     }
 
-    fn charged_with(&self, reserved_bytes: i64) -> u64 {
-        self.bytes().saturating_sub(self.outdated_bytes.load(Relaxed)).saturating_add_signed(reserved_bytes)
+    fn charged_with(&self, reserved_bytes: u64) -> u64 {
+        self.bytes().saturating_sub(self.outdated_bytes.load(Relaxed)) + reserved_bytes
     }
 
     /// Reserves space for a send. If that would exceed the quota, it returns the charged bytes as an error.
     pub(crate) fn reserve(&self, bytes: u64, quota: NonZeroU64) -> Result<(), u64> {
-        let add =
-            |reserved: i64| Some(reserved + bytes.cast_signed()).filter(|all| self.charged_with(*all) <= quota.get());
+        let add = |reserved: u64| Some(reserved + bytes).filter(|all| self.charged_with(*all) <= quota.get());
         self.reserved_bytes
-            .fetch_update(Relaxed, Relaxed, add)
+            .fetch_update(Acquire, Acquire, add)
             .map(drop)
             .map_err(|reserved| self.charged_with(reserved))
     }
 
     /// Replaces a reservation with the size that the send has really stored.
     pub(crate) fn settle(&self, reserved_bytes: u64, stored_bytes: u64) {
-        self.reserved_bytes.fetch_add(stored_bytes.cast_signed() - reserved_bytes.cast_signed(), Relaxed);
+        // The addition wraps around if the send has stored less than it has reserved.
+        self.reserved_bytes.fetch_add(stored_bytes.wrapping_sub(reserved_bytes), Relaxed);
+        self.settled_bytes.fetch_add(stored_bytes, Release);
     }
 
     pub(crate) fn publish(&self, count: UsageCount) {
         self.bytes.store(count.bytes, Relaxed);
         self.outdated_bytes.store(count.outdated_bytes, Relaxed);
-        self.reserved_bytes.fetch_sub(count.included_reservations, Relaxed);
+        self.settled_bytes.fetch_sub(count.settled_bytes, Relaxed);
+        self.reserved_bytes.fetch_sub(count.settled_bytes, Release);
         self.bytes_per_second.store(count.bytes_per_second.to_bits(), Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_keeps_the_reservation_of_a_send_in_progress() {
+        let (usage, quota) = (TopicUsage::default(), NonZeroU64::new(1000).unwrap());
+        let count =
+            |bytes, settled_bytes| UsageCount { bytes, outdated_bytes: 0, settled_bytes, bytes_per_second: 0.0 };
+        for bytes in [100, 50, 600] {
+            usage.reserve(bytes, quota).unwrap();
+        }
+        // The first send is stored, the second one fails, and the third one is stored after the count has begun.
+        usage.settle(100, 110);
+        usage.settle(50, 0);
+        let settled_bytes = usage.settled_bytes();
+        usage.settle(600, 610);
+        usage.publish(count(110, settled_bytes));
+        assert_eq!(usage.reserve(600, quota), Err(720));
+
+        usage.publish(count(720, usage.settled_bytes()));
+        assert_eq!((usage.charged_bytes(), usage.settled_bytes()), (720, 0));
     }
 }

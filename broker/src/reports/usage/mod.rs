@@ -22,7 +22,7 @@ use self::dead_letters::DeadLetterExpiry;
 pub(crate) use self::dead_letters::first_unread_dead_letter;
 pub(crate) use self::forecast::predict_disk_limit;
 use self::outdated::OutdatedBytes;
-use self::pending::{Adjustments, PendingBytes};
+use self::pending::{PendingBytes, SizeAdjustments};
 use crate::metadata::stats::{Stats, UsageCount};
 use crate::metadata::tables::topics::{Topic, TopicTable};
 use crate::wiring::parts::Parts;
@@ -66,11 +66,11 @@ struct Pass {
     began: Instant,
     /// The pass counts the records in this part of the commit log.
     log: Range<u64>,
-    /// The topics that are not counted yet, each with its reserved bytes at the beginning. The last one is next.
-    remaining: Vec<(Arc<Topic>, i64)>,
+    /// The topics that are not counted yet, each with its settled bytes at the beginning. The last one is next.
+    remaining: Vec<(Arc<Topic>, u64)>,
     has_quotas: bool,
     /// This is `None` until the pending messages are counted.
-    adjustments: Option<Adjustments>,
+    adjustments: Option<SizeAdjustments>,
     /// The sums of the next topic's queues that are counted already.
     partial: PartialCount,
     work_time: Duration,
@@ -163,14 +163,14 @@ impl UsageCounter {
     }
 
     fn begin_pass(&self, began: Instant) -> Pass {
-        let with_reservations = |topic: Arc<Topic>| {
-            let reserved_bytes = topic.usage.reserved_bytes();
-            (topic, reserved_bytes)
+        let with_settled_bytes = |topic: Arc<Topic>| {
+            let settled_bytes = topic.usage.settled_bytes();
+            (topic, settled_bytes)
         };
-        let mut remaining: Vec<_> = self.topics.snapshot().into_iter().map(with_reservations).collect();
+        let mut remaining: Vec<_> = self.topics.snapshot().into_iter().map(with_settled_bytes).collect();
         remaining.sort_by_key(|(topic, _)| topic.quota_bytes().is_some());
-        // The end is read after the reservations, so that their records are before it. Only a send that is being stored
-        // right now can be later. It is then missing from the quota until the next pass.
+        // The end is read after the settled bytes, so that their records are before it. A send that is stored but not
+        // settled yet counts twice until the next pass.
         let log = self.store.log_range().start..self.store.appended();
         Pass {
             began,
@@ -194,8 +194,8 @@ impl UsageCounter {
             }
             // The last records wait for a disk or a replica. They stay reserved until a later pass counts them.
             pass.log.end = dispatched;
-            for (_, reserved_bytes) in &mut pass.remaining {
-                *reserved_bytes = 0;
+            for (_, settled_bytes) in &mut pass.remaining {
+                *settled_bytes = 0;
             }
         }
         if pass.adjustments.is_none() {
@@ -205,10 +205,10 @@ impl UsageCounter {
             }
             pass.adjustments = Some(self.pending.take_adjustments());
         }
-        while let Some((topic, reserved_bytes)) = pass.remaining.last().cloned() {
+        while let Some((topic, settled_bytes)) = pass.remaining.last().cloned() {
             let pause = if topic.quota_bytes().is_some() { Duration::ZERO } else { STEP_PAUSE };
             self.count_queues(&topic, pass, deadline).map_break(|()| pause)?;
-            self.publish(&topic, reserved_bytes, pass);
+            self.publish(&topic, settled_bytes, pass);
             pass.remaining.pop();
             if !pass.remaining.is_empty() && Instant::now() >= deadline {
                 return ControlFlow::Break(pause);
@@ -230,7 +230,7 @@ impl UsageCounter {
         ControlFlow::Continue(())
     }
 
-    fn publish(&self, topic: &Topic, included_reservations: i64, pass: &mut Pass) {
+    fn publish(&self, topic: &Topic, settled_bytes: u64, pass: &mut Pass) {
         let (name, counted) = (topic.topic_name.as_str(), std::mem::take(&mut pass.partial));
         let adjustment = pass.adjustments.as_ref().and_then(|all| all.get(name)).copied().unwrap_or_default();
         // All that the first pass counts is old.
@@ -245,7 +245,7 @@ impl UsageCounter {
         topic.usage.publish(UsageCount {
             bytes: counted.bytes.saturating_add_signed(adjustment.bytes),
             outdated_bytes: self.outdated.of_topic(name),
-            included_reservations,
+            settled_bytes,
             bytes_per_second,
         });
     }

@@ -24,10 +24,10 @@ const MAX_TOPICS_PER_FILE: usize = 100;
 const RECORDS_PER_DEADLINE_CHECK: i64 = 64;
 
 /// What to add to the sums of each topic's own queues.
-pub(super) type Adjustments = HashMap<Box<str>, Adjustment>;
+pub(super) type SizeAdjustments = HashMap<Box<str>, SizeAdjustment>;
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct Adjustment {
+pub(super) struct SizeAdjustment {
     pub(super) bytes: i64,
     /// The part that was appended since the last pass.
     pub(super) added_bytes: i64,
@@ -55,7 +55,7 @@ pub(super) struct PendingBytes {
     log: Source,
     /// The key is the offset of a commit log file.
     files: BTreeMap<u64, HashMap<Box<str>, FileShare>>,
-    added: Adjustments,
+    added: SizeAdjustments,
     /// The next queue offset to read.
     new_records: HashMap<HoldingQueue, i64>,
     /// The queue offsets from before the startup that are not read yet.
@@ -69,7 +69,7 @@ impl PendingBytes {
         PendingBytes {
             log: store.source(),
             files: BTreeMap::new(),
-            added: Adjustments::new(),
+            added: SizeAdjustments::new(),
             new_records: old_records
                 .iter()
                 .map(|(holder, queue, offsets)| ((*holder, queue.id()), offsets.end))
@@ -112,7 +112,7 @@ impl PendingBytes {
     }
 
     /// Returns the adjustments for the present commit log.
-    pub(super) fn take_adjustments(&mut self) -> Adjustments {
+    pub(super) fn take_adjustments(&mut self) -> SizeAdjustments {
         self.files = self.files.split_off(&self.store.log_range().start);
         let mut adjustments = std::mem::take(&mut self.added);
         let mut held_bytes = [0; HOLDING_TOPICS.len()];

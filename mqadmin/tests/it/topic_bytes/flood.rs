@@ -88,9 +88,13 @@ async fn a_quota_stops_the_flood_before_anything_is_deleted() {
     let (cluster, mqadmin) = start(&disk).await;
     disk.fill_to(60);
     mqadmin.ok(&format!("alterTopic -c C1 -t clicks -a +quota.bytes={QUOTA}")).await;
-    flood(&cluster, 0.87).await;
-    let is_full = |bytes: u64| (QUOTA - CLICK_BYTES as u64..QUOTA + CLICK_BYTES as u64 + 1000).contains(&bytes);
-    eventually(async || reported_bytes(&cluster, 0).await.is_some_and(|bytes| is_full(bytes["clicks"]))).await;
+    let is_full = |bytes: u64| (QUOTA - CLICK_BYTES as u64..QUOTA + 1000).contains(&bytes);
+    // A send in progress can count twice until the next count, so the first rejection may be early.
+    eventually(async || {
+        flood(&cluster, 0.87).await;
+        reported_bytes(&cluster, 0).await.is_some_and(|bytes| is_full(bytes["clicks"]))
+    })
+    .await;
     assert_eq!(cluster.log_range(0).await.start, 0);
     cluster.client(0).send("orders", 0, "", "order").await;
     assert_has(&findings(&mqadmin, "topic-at-quota").await, &["clicks"]);

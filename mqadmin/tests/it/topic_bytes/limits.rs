@@ -31,15 +31,22 @@ fn assert_rejected(response: &Command, topic: &str, limit: &str) {
     assert_has(response.remark.as_deref().unwrap(), &["[QUOTA]", topic, limit, "on bk1"]);
 }
 
-/// Repeats a send until the quota rejects it.
-async fn fill_quota(client: &TestClient, topic: &str, request: Command) {
-    for _ in 0..=QUOTA as usize / BODY_BYTES {
-        let response = client.call(request.clone()).await;
-        if response.code != 0 {
-            return assert_rejected(&response, topic, &format!("quota.bytes={QUOTA}"));
+/// Repeats a send until the topic is full on a broker, and returns its bytes. A send in progress can count twice until
+/// the next count, so the first rejection may be early.
+async fn fill_quota(cluster: &Cluster, broker: usize, client: &TestClient, topic: &str, request: Command) -> u64 {
+    let bytes = || scanned_bytes(cluster, broker, &BTreeMap::new())[topic];
+    let is_full = async || {
+        for _ in 0..=QUOTA as usize / BODY_BYTES {
+            let response = client.call(request.clone()).await;
+            if response.code != 0 {
+                assert_rejected(&response, topic, &format!("quota.bytes={QUOTA}"));
+                return bytes() + BODY_BYTES as u64 > QUOTA;
+            }
         }
-    }
-    panic!("the topic {topic} has accepted more than its quota");
+        panic!("the topic {topic} has accepted more than its quota");
+    };
+    eventually(is_full).await;
+    bytes()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -56,11 +63,8 @@ async fn the_quota_holds_for_every_kind_of_send_through_a_proxy_and_after_a_rest
     let proxy = cluster.proxy(0).client();
     for (topic, request) in &sends {
         cluster.create_topic(with_quota(topic), [0]).await;
-        fill_quota(&proxy, topic, request.clone()).await;
-        let bytes = scanned_bytes(&cluster, 0, &BTreeMap::new())[*topic];
-        // A count misses a send that is being stored when it begins, so one more message may pass.
-        let message_bytes = BODY_BYTES as u64 + 2 * MAX_OVERHEAD;
-        assert!((QUOTA - BODY_BYTES as u64..=QUOTA + message_bytes).contains(&bytes), "{topic} has {bytes} bytes");
+        let bytes = fill_quota(&cluster, 0, &proxy, topic, request.clone()).await;
+        assert!(bytes <= QUOTA + 2 * MAX_OVERHEAD, "{topic} has {bytes} bytes");
     }
     let grpc = sdk::connect(cluster.proxy(0).grpc_addr(), "producer").await;
     let status = sdk::try_send(&grpc, sdk::message("plain", &part.repeat(2))).await.status.unwrap();
@@ -110,7 +114,7 @@ async fn accepted_messages_pass_a_full_topic_which_stays_full_after_a_failover()
     client.wait_for_offset("T", 0, 5).await;
 
     client.ok(create_topic("T", 1).field("attributes", format!("+quota.bytes={QUOTA},-produce.rate"))).await;
-    fill_quota(&client, "T", large_message("T", "")).await;
+    fill_quota(&cluster, cluster.master().await, &client, "T", large_message("T", "")).await;
     let replica = cluster.others(cluster.master().await)[0];
     let is_counted =
         |bytes: BTreeMap<String, u64>| bytes.get("T").is_some_and(|bytes| bytes + BODY_BYTES as u64 > QUOTA);
@@ -126,7 +130,7 @@ async fn retention_frees_a_quota_also_on_a_broker_whose_only_file_never_fills() 
     cluster.start_brokers().await;
     cluster.create_topic(with_quota("T"), [0]).await;
     let client = cluster.client(0);
-    fill_quota(&client, "T", large_message("T", "")).await;
+    fill_quota(&cluster, 0, &client, "T", large_message("T", "")).await;
     cluster.broker(0).kill();
     cluster.broker(0).set_clock_offset(0);
     // The broker distrusts its clock after a downtime of days.
@@ -136,7 +140,7 @@ async fn retention_frees_a_quota_also_on_a_broker_whose_only_file_never_fills() 
     eventually(async || reported_bytes(&cluster, 0).await.is_some()).await;
     let client = cluster.client(0);
     eventually(async || client.call(large_message("T", "")).await.code == 0).await;
-    fill_quota(&client, "T", large_message("T", "")).await;
+    fill_quota(&cluster, 0, &client, "T", large_message("T", "")).await;
     assert_eq!(cluster.log_range(0).await.start, 0, "nothing is deleted for a quota");
 
     let next_file = cluster.roll_log(0).await;
