@@ -119,11 +119,13 @@ groups:
           summary: "Sends to {{ $labels.node_id }} are slow"
           description: "One in 100 takes more than a second: a disk or a replica is slow. See docs/troubleshooting.md#symptoms."
 
-      # Slaves are left out: their consumer offsets trail those of the master.
+      # Slaves are left out: their consumer offsets trail those of the master. So are the retry topics of pops, which count no
+      # messages, because the original topic has the same age.
       - alert: ConsumerLagHigh
         expr: |
           max by (cluster, consumer_group, topic) (
             rocketmq_consumer_lag_latency_milliseconds unless on (instance) rocketmq_replication_is_copying
+            unless rocketmq_consumer_lag_messages{topic=~"%RETRY%.*"} == 0
           ) > 300000
         for: 5m
         labels: {severity: warning}

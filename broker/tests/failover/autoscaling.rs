@@ -44,10 +44,14 @@ async fn send(master: &TestClient, tags: &[&str]) {
 
 /// Returns the lag of a group by the labels `topic` and `is_retry`.
 async fn series(cluster: &Cluster, broker: usize, group: &str) -> BTreeMap<(String, bool), i64> {
+    series_of("rocketmq_consumer_lag_messages{", cluster, broker, group).await
+}
+
+async fn series_of(prefix: &str, cluster: &Cluster, broker: usize, group: &str) -> BTreeMap<(String, bool), i64> {
     let scrape = async || Some(http_get(cluster.metrics_port(broker), "/metrics").await).filter(|it| it.0 == 200);
     let (_, text) = cluster.wait("the end of the startup", scrape).await;
     let (of_group, mut series) = (format!("consumer_group=\"{group}\""), BTreeMap::new());
-    for line in text.lines().filter(|it| it.starts_with("rocketmq_consumer_lag_messages{") && it.contains(&of_group)) {
+    for line in text.lines().filter(|it| it.starts_with(prefix) && it.contains(&of_group)) {
         let topic = line.split_once("topic=\"").unwrap().1.split('"').next().unwrap();
         let value = line.rsplit(' ').next().unwrap().parse::<f64>().unwrap() as i64;
         let earlier = series.insert((topic.to_owned(), line.contains("is_retry=\"true\"")), value);
@@ -83,11 +87,19 @@ async fn declare(cluster: &Cluster, group: &str, entry: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn pops_that_have_timed_out_count_once_for_their_topic() {
     let mut cluster = start(Cluster::builder()).await;
-    let retries = |count| BTreeMap::from([(("T".to_owned(), false), 0), (("T".to_owned(), true), count)]);
+    let labels = |topic: &str, is_retry| (topic.to_owned(), is_retry);
+    // A query that adds the retry topic's series to that of the topic would have no result without the former.
+    let mut expected =
+        BTreeMap::from([(labels("T", false), 0), (labels("T", true), 3), (labels("%RETRY%G_T", true), 0)]);
     let pop = |count: usize| set(set(requests::pop("G", "T", -1), "invisibleTime", 100), "maxMsgNums", count);
     send(&cluster.client(0), &["a"; 3]).await;
     assert_eq!(cluster.client(0).pop(pop(3)).await.len(), 3);
-    eventually(async || series(&cluster, 0, "G").await == retries(3)).await;
+    eventually(async || series(&cluster, 0, "G").await == expected).await;
+    let has_ages = async || {
+        let ages = series_of("rocketmq_consumer_lag_latency_milliseconds{", &cluster, 0, "G").await;
+        ages[&labels("T", true)] > 0 && ages[&labels("T", true)] == ages[&labels("%RETRY%G_T", true)]
+    };
+    eventually(has_ages).await;
 
     // One message moves to a retry topic with the other kind of name.
     cluster.broker(0).set_key("enableRetryTopicV2", true);
@@ -95,7 +107,8 @@ async fn pops_that_have_timed_out_count_once_for_their_topic() {
     let master = cluster.client(0);
     assert_eq!(master.pop(pop(1)).await.len(), 1);
     eventually(async || master.max_offset("%RETRY%G+T", 0).await == 1).await;
-    eventually(async || series(&cluster, 0, "G").await == retries(3)).await;
+    expected.insert(labels("%RETRY%G+T", true), 0);
+    eventually(async || series(&cluster, 0, "G").await == expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,6 +32,11 @@ impl TopicLag {
         self.popped_topic.as_deref().unwrap_or(&self.topic.topic_name)
     }
 
+    pub(super) fn without_counts(&self) -> TopicLag {
+        let [total, ready] = [self.total, self.ready].map(|messages| Messages { count: 0, ..messages });
+        TopicLag { group: self.group.clone(), topic: self.topic.clone(), popped_topic: None, total, ready }
+    }
+
     pub(super) fn add(&mut self, other: &TopicLag) {
         self.total.add(other.total);
         self.ready.add(other.ready);
@@ -40,7 +45,7 @@ impl TopicLag {
 
 /// Says how a queue counts while its group has not begun to consume the topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Unstarted {
+pub(super) enum UnstartedQueueLag {
     Omitted,
     FromExpectedStart,
 }
@@ -94,7 +99,7 @@ impl ConsumerLag {
         &self,
         group: &Arc<str>,
         topic: Arc<Topic>,
-        unstarted: Unstarted,
+        unstarted: UnstartedQueueLag,
         deadline: Instant,
     ) -> TopicLag {
         let (mut total, mut ready) = (Messages::NONE, Messages::NONE);
@@ -110,7 +115,7 @@ impl ConsumerLag {
         &self,
         group: &str,
         topic: &Topic,
-        unstarted: Unstarted,
+        unstarted: UnstartedQueueLag,
         deadline: Instant,
     ) -> Vec<QueueLag> {
         let (name, role) = (topic.topic_name.as_str(), &self.identity.role);
@@ -122,7 +127,7 @@ impl ConsumerLag {
         let of_queue = |queue: Arc<Queue>, samples: Option<&mut TopicSamples>| {
             let progress = match self.progress_of(group, &readers, &queue) {
                 Some(progress) => progress,
-                None if unstarted == Unstarted::Omitted => return None,
+                None if unstarted == UnstartedQueueLag::Omitted => return None,
                 None => self.expected_start(group, topic, &queue, deadline),
             };
             let (has_time, end) = (Instant::now() < deadline, queue.max_offset());

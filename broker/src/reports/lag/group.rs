@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use store::Queue;
 
-use super::estimate::Unstarted;
+use super::estimate::UnstartedQueueLag;
 use super::{ConsumerLag, Progress, TopicLag};
 use crate::base::names;
 use crate::consume::group_start::starts_in_memory;
@@ -18,7 +18,8 @@ use crate::metadata::tables::groups::history::declarations;
 use crate::metadata::tables::topics::Topic;
 
 impl ConsumerLag {
-    /// Returns at most one entry for the messages of each topic, and one for its retries.
+    /// Returns at most one entry for the messages of each topic, and one for its retries. The retry topics of pops have
+    /// entries too, because users' queries name them. Those have only the ages, so that sums count each message once.
     ///
     /// Ages and samples may be read from disk. After `deadline` ages are left out, and all messages count as matching.
     pub(crate) fn of_group(&self, group: &Arc<str>, deadline: Instant) -> Vec<TopicLag> {
@@ -34,14 +35,17 @@ impl ConsumerLag {
         let (mut lags, mut retries) = (Vec::new(), BTreeMap::<String, TopicLag>::new());
         for topic in topics {
             let is_declared = declared.contains(topic.topic_name.as_str());
-            let unstarted = if is_declared { Unstarted::FromExpectedStart } else { Unstarted::Omitted };
+            let unstarted = if is_declared { UnstartedQueueLag::FromExpectedStart } else { UnstartedQueueLag::Omitted };
             let mut lag = self.of_topic(group, topic, unstarted, deadline);
             if !lag.topic.topic_name.starts_with(names::RETRY_PREFIX) {
                 lags.push(lag);
                 continue;
             }
             let owner = self.topics.retry_owner(&lag.topic.topic_name).filter(|owner| owner.group == *group);
-            lag.popped_topic = owner.map(|owner| owner.topic);
+            if let Some(owner) = owner {
+                lags.push(lag.without_counts());
+                lag.popped_topic = Some(owner.topic);
+            }
             // A group can have retry topics with the names of both versions.
             retries.entry(lag.shown_topic().to_owned()).and_modify(|known| known.add(&lag)).or_insert(lag);
         }

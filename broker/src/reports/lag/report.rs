@@ -7,7 +7,7 @@ use remoting::body::diagnostics::{QueueProgress, TopicProgress};
 use store::clock::now_millis;
 
 use super::ConsumerLag;
-use super::estimate::{Messages, QueueLag, Unstarted};
+use super::estimate::{Messages, QueueLag, UnstartedQueueLag};
 use crate::metadata::stats::{MESSAGES, Stats};
 use crate::metadata::tables::topics::Topic;
 
@@ -25,7 +25,7 @@ impl ConsumerLag {
         // The members of a shared queue get single messages, as with pops.
         let popped_at = popped_at.max(pulls.as_ref().map_or(0, |pulls| pulls.shared_at()));
         let pulled_at = pulls.map_or(0, |pulls| pulls.subscription.used_at());
-        let lags = self.of_queues(group, topic, Unstarted::Omitted, deadline);
+        let lags = self.of_queues(group, topic, UnstartedQueueLag::Omitted, deadline);
         let mut queues: Vec<_> = lags.iter().map(|lag| self.queue_report(group, lag)).collect();
         queues.sort_by_key(|queue| queue.id);
         // Offsets also advance over messages that a filter skips or a slave delivers.
