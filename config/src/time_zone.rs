@@ -14,7 +14,7 @@ use chrono::{DateTime, Datelike, FixedOffset, Months, NaiveDate, NaiveDateTime, 
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 
-use self::lookup::{Host, ZoneSettings};
+use self::lookup::{ZoneFilePaths, ZoneSettings};
 
 /// The system property that names the zone.
 pub const PROPERTY: &str = "user.timezone";
@@ -35,11 +35,11 @@ struct LocalZone {
 }
 
 static CONFIGURED: LazyLock<Result<LocalZone, UnknownTimeZone>> =
-    LazyLock::new(|| ZoneSettings::of_process().find(&Host::SYSTEM));
+    LazyLock::new(|| ZoneSettings::of_process().find(&ZoneFilePaths::SYSTEM));
 
 /// A program that does not call [`check`] uses the host's zone in place of an unknown one.
 fn zone() -> &'static LocalZone {
-    static OF_HOST: LazyLock<LocalZone> = LazyLock::new(|| Host::SYSTEM.zone());
+    static OF_HOST: LazyLock<LocalZone> = LazyLock::new(|| ZoneFilePaths::SYSTEM.zone());
     CONFIGURED.as_ref().unwrap_or_else(|_| &OF_HOST)
 }
 

@@ -78,7 +78,7 @@ impl ZoneSettings {
         })
     }
 
-    pub(super) fn find(self, host: &Host<'_>) -> Result<LocalZone, UnknownTimeZone> {
+    pub(super) fn find(self, host: &ZoneFilePaths<'_>) -> Result<LocalZone, UnknownTimeZone> {
         if !self.property.is_empty() {
             host.by_java_id(&self.property).ok_or(UnknownTimeZone { setting: "-Duser.timezone", value: self.property })
         } else if !self.variable.is_empty() {
@@ -90,7 +90,7 @@ impl ZoneSettings {
 }
 
 /// The places where a machine keeps its zone and the zone files.
-pub(super) struct Host<'a> {
+pub(super) struct ZoneFilePaths<'a> {
     pub(super) zone_directories: &'a [&'a str],
     /// This is a zone file, or a link to one.
     pub(super) localtime: &'a str,
@@ -98,8 +98,8 @@ pub(super) struct Host<'a> {
     pub(super) timezone: &'a str,
 }
 
-impl Host<'_> {
-    pub(super) const SYSTEM: Host<'static> = Host {
+impl ZoneFilePaths<'_> {
+    pub(super) const SYSTEM: ZoneFilePaths<'static> = ZoneFilePaths {
         zone_directories: &["/usr/share/zoneinfo", "/share/zoneinfo", "/etc/zoneinfo", "/usr/share/lib/zoneinfo"],
         localtime: "/etc/localtime",
         timezone: "/etc/timezone",

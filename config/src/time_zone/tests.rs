@@ -7,7 +7,8 @@ use super::*;
 
 /// Noon UTC on 15 January and on 15 July 2026.
 const WINTER_AND_SUMMER: [i64; 2] = [1_768_478_400_000, 1_784_116_800_000];
-const WITHOUT_FILES: Host<'_> = Host { zone_directories: &[], localtime: "/no/localtime", timezone: "/no/timezone" };
+const WITHOUT_FILES: ZoneFilePaths<'_> =
+    ZoneFilePaths { zone_directories: &[], localtime: "/no/localtime", timezone: "/no/timezone" };
 
 /// Each id with its offsets in minutes. Both settings take these.
 const JAVA_IDS: [(&str, [i32; 2]); 20] = [
@@ -34,19 +35,19 @@ const JAVA_IDS: [(&str, [i32; 2]); 20] = [
     ("GMT", [0, 0]),
 ];
 
-fn find(property: &str, variable: &str, host: &Host<'_>) -> Result<LocalZone, UnknownTimeZone> {
+fn find(property: &str, variable: &str, host: &ZoneFilePaths<'_>) -> Result<LocalZone, UnknownTimeZone> {
     ZoneSettings { property: property.to_owned(), variable: variable.to_owned() }.find(host)
 }
 
 #[track_caller]
-fn offsets(property: &str, variable: &str, host: &Host<'_>) -> [i32; 2] {
+fn offsets(property: &str, variable: &str, host: &ZoneFilePaths<'_>) -> [i32; 2] {
     let zone = find(property, variable, host).unwrap();
     WINTER_AND_SUMMER.map(|time| zone.offset_at(time).local_minus_utc() / 60)
 }
 
 #[test]
 fn both_settings_take_javas_ids_with_and_without_zone_files() {
-    for host in [Host::SYSTEM, WITHOUT_FILES] {
+    for host in [ZoneFilePaths::SYSTEM, WITHOUT_FILES] {
         for (id, expected) in JAVA_IDS {
             assert_eq!(offsets(id, "Asia/Tokyo", &host), expected, "-Duser.timezone={id}");
             assert_eq!(offsets(id, "No/Where", &host), expected, "-Duser.timezone={id}");
@@ -87,7 +88,7 @@ fn any_other_tz_has_its_posix_meaning() {
 /// Java silently uses another zone in each of these cases.
 #[test]
 fn an_unknown_zone_is_an_error_that_names_it() {
-    let error = |property, variable| find(property, variable, &Host::SYSTEM).unwrap_err().to_string();
+    let error = |property, variable| find(property, variable, &ZoneFilePaths::SYSTEM).unwrap_err().to_string();
     for value in ["No/Where", "Asia/Beijing", "Asia", "+08:00", "GMT+", "GMT+八", "/dev/zero", "/no/such", "zone.tab"]
     {
         assert!(error("", value).starts_with(&format!("TZ={value}: unknown time zone")), "{value}");
@@ -103,7 +104,7 @@ fn without_a_setting_the_hosts_zone_applies() {
     let dir = tempfile::tempdir().unwrap();
     let directory = dir.path().to_str().unwrap();
     let (localtime, timezone) = (format!("{directory}/localtime"), format!("{directory}/timezone"));
-    let host = Host { zone_directories: &[directory], localtime: &localtime, timezone: &timezone };
+    let host = ZoneFilePaths { zone_directories: &[directory], localtime: &localtime, timezone: &timezone };
     let assert_offset = |minutes| {
         for variable in ["", &localtime, &format!(":{localtime}")] {
             assert_eq!(offsets("", variable, &host), [minutes; 2], "TZ={variable}");

@@ -12,7 +12,7 @@ use rustls::{ALL_VERSIONS, ClientConfig, ServerConfig, SupportedProtocolVersion}
 
 use super::error::TlsError;
 use super::pem;
-use super::self_check::{self, CertificateValidity, Findings};
+use super::self_check::{self, CertificateFindings, CertificateValidity};
 use super::self_made::SelfMade;
 use super::settings::{ClientCertificate, ClientSettings, Mode, ServerSettings, Settings};
 use super::verifier::Verifier;
@@ -54,7 +54,7 @@ impl Base {
     }
 
     /// Reads all files. The caller publishes the findings if it uses the configurations.
-    pub(super) fn read(&self, settings: &Settings) -> Result<(Configs, Findings), TlsError> {
+    pub(super) fn read(&self, settings: &Settings) -> Result<(Configs, CertificateFindings), TlsError> {
         let server = (settings.server.mode != Mode::Disabled).then(|| self.server(&settings.server)).transpose()?;
         let client = settings.client.as_ref().map(|client| self.client(client)).transpose()?;
         let http2_server = server.clone().map(|mut config| {

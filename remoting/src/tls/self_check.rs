@@ -72,7 +72,7 @@ enum Side {
 }
 
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct CertificateFindings {
     warnings: Vec<String>,
     pub(super) validities: BTreeMap<PathBuf, CertificateValidity>,
     /// The files whose certificates are not valid now, each with the reason.
@@ -84,11 +84,11 @@ pub(super) fn examine(
     settings: &Settings,
     provider: &Arc<CryptoProvider>,
     now: SystemTime,
-) -> Result<Findings, TlsError> {
+) -> Result<CertificateFindings, TlsError> {
     let server = Some(&settings.server).filter(|server| server.mode != Mode::Disabled);
     let client = settings.client.as_ref();
     let asking_server = server.filter(|server| server.client_certificate != ClientCertificate::None);
-    let mut findings = Findings::default();
+    let mut findings = CertificateFindings::default();
     for (side, identity, trusted) in [
         (Side::Server, server.and_then(|it| it.identity.as_ref()), client.and_then(|it| it.trusted.as_deref())),
         (Side::Client, client.and_then(|it| it.identity.as_ref()), asking_server.and_then(|it| it.trusted.as_deref())),
@@ -136,7 +136,7 @@ pub(super) fn examine(
     Ok(findings)
 }
 
-impl Findings {
+impl CertificateFindings {
     /// Fails if the examined files would replace a certificate of `in_use` that is valid now with one that is not.
     pub(super) fn check_replacement(
         &self,

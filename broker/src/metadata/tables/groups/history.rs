@@ -133,11 +133,12 @@ fn changed(
 fn size(topics: &TopicHistories) -> usize {
     const TOPIC_BYTES: usize = 1024;
     const FILTER_BYTES: usize = 256;
-    const COPIES: usize = 3;
-    let of_filter = |it: &FilterText| FILTER_BYTES + COPIES * (it.expression_type.len() + it.expression.len());
+    const COPIES_IN_MEMORY: usize = 3;
+    let of_filter =
+        |it: &FilterText| FILTER_BYTES + COPIES_IN_MEMORY * (it.expression_type.len() + it.expression.len());
     let of_topic = |(topic, history): (&String, &TopicHistory)| {
         let filters = history.member_filters.iter().chain(&history.request_filter);
-        TOPIC_BYTES + COPIES * topic.len() + filters.map(of_filter).sum::<usize>()
+        TOPIC_BYTES + COPIES_IN_MEMORY * topic.len() + filters.map(of_filter).sum::<usize>()
     };
     topics.iter().map(of_topic).sum()
 }

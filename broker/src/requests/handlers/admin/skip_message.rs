@@ -14,7 +14,6 @@ use remoting::body::skip::{SkipOutcome, SkippedMessage};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode, header};
 
-use self::dead_letters::DeadLetters;
 use self::search::{SkipSearch, SkipTarget};
 use super::reset_offset;
 use crate::base::identity::Identity;
@@ -37,7 +36,6 @@ pub(super) const ROUTE: Route = Route {
             popper: parts.popper.clone(),
             puller: parts.puller.clone(),
             search: SkipSearch::new(parts),
-            dead_letters: DeadLetters::new(parts),
             one_at_a_time: Mutex::default(),
         })
     },
@@ -61,7 +59,6 @@ struct SkipMessage {
     popper: Arc<Popper>,
     puller: Arc<Puller>,
     search: SkipSearch,
-    dead_letters: DeadLetters,
     /// Two requests for one message would both store a dead letter.
     one_at_a_time: Mutex<()>,
 }
@@ -99,7 +96,7 @@ impl SkipMessage {
         if request.dry_run || skipped.outcome == SkipOutcome::AlreadySkipped {
             return Ok(skipped);
         }
-        self.dead_letters.store_once(group, &target.view()?)?;
+        self.search.dead_letters.store_once(group, &target.view()?)?;
         tracing::info!(
             group,
             topic,

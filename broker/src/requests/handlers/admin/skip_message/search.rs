@@ -44,7 +44,7 @@ pub(super) struct SkipSearch {
     popper: Arc<Popper>,
     store: Arc<Store>,
     lag: ConsumerLag,
-    dead_letters: DeadLetters,
+    pub(super) dead_letters: DeadLetters,
 }
 
 /// The queues of a topic in which a group can skip messages.
