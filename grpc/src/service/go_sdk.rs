@@ -17,23 +17,36 @@ use super::groups::Group;
 use super::sessions::{Profile, Session, StreamState};
 use crate::Caller;
 use crate::backend::{BrokerRoute, GrpcPort, MasterStatus, MissingStream, TopicRoute};
-use crate::proto::ClientType;
+use crate::proto::{AddressScheme, ClientType, Endpoints};
 
 pub(super) fn is_go_sdk(caller: &Caller) -> bool {
     caller.language() == Language::GO
+}
+
+/// Whether the SDK connects to any address that is up. From a list of host names it picks one for each call, even if that
+/// one is down.
+fn has_failover(endpoints: &Endpoints) -> bool {
+    endpoints.addresses.len() > 1 && matches!(endpoints.scheme(), AddressScheme::IPv4 | AddressScheme::IPv6)
 }
 
 impl Service {
     /// Decides whether the caller's route names only the dialled endpoint, and remembers that for its other calls.
     ///
     /// A client depends on every master in its route. So it loses nothing if this broker is one of them, and can call
-    /// the others. A replica names the masters, so that clients leave a former master before it stops.
-    pub(super) async fn decide_to_relay(&self, caller: &Caller, topic: &str, route: &TopicRoute) -> bool {
+    /// the others. A replica names the masters, so that clients leave a former master before it stops. A client with a
+    /// list of addresses depends on none of them, so every broker serves it.
+    pub(super) async fn decide_to_relay(
+        &self,
+        caller: &Caller,
+        topic: &str,
+        route: &TopicRoute,
+        dialled: &Endpoints,
+    ) -> bool {
         let Some(local) = self.backend.local().filter(|_| is_go_sdk(caller)) else { return false };
-        let is_local = |broker: &&BrokerRoute| broker.name == *local.name();
-        let is_master = !self.backend.is_slave() && route.brokers.iter().any(|broker| is_local(&broker));
-        let others = route.brokers.iter().filter(|broker| !is_local(broker));
-        let is_relayed = is_master
+        let is_this = |broker: &&BrokerRoute| broker.name == *local.name() && !self.backend.is_slave();
+        let is_master = route.brokers.iter().any(|broker| is_this(&broker));
+        let others = route.brokers.iter().filter(|broker| !is_this(broker));
+        let is_relayed = (is_master || has_failover(dialled))
             && self.backend.forwards_all_calls()
             && !join_all(others.map(|broker| self.needs_own_endpoint(topic, broker))).await.contains(&true);
         self.queue_selector.set_relayed(topic, is_relayed);

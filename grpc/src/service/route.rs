@@ -118,7 +118,7 @@ impl Service {
         // A client in another network cannot reach the brokers' own addresses.
         let is_other_network =
             || dialled.addresses.iter().any(|it| self.backend.is_listener_address(&it.host, it.port));
-        if !is_direct || is_other_network() || self.decide_to_relay(caller, topic, route).await {
+        if !is_direct || is_other_network() || self.decide_to_relay(caller, topic, route, dialled).await {
             return vec![None; route.brokers.len()];
         }
         join_all(route.brokers.iter().map(|broker| self.master_endpoints(caller, topic, broker))).await

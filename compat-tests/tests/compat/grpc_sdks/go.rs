@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use compat_tests::harness::sdk::{Client, Kind, Outcome, Sdk};
 use compat_tests::harness::{Broker, ServerKind, until};
 use remoting::{Command, RequestCode};
-use test_cluster::requests;
+use test_cluster::{Fault, requests};
 use test_support::LoadBalancer;
 
 use super::MQPROXY;
@@ -155,4 +155,20 @@ fn a_transaction_waits_for_its_producer_after_a_restart() {
 /// Leaves the checks from before the restart without a response.
 fn ignore_earlier_checks(producer: &Client) {
     while producer.callback_within(Duration::ZERO).is_some() {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_producer_with_a_list_of_replicas_continues_after_a_failover() {
+    let mut cluster = test_cluster::Cluster::replica_group().start().await;
+    cluster.create_topic(requests::create_topic("T", 1).field("attributes", "+message.type=NORMAL"), [0]).await;
+    // The SDK connects to a random address of its list. Without the master, the first one is always a replica.
+    let replicas = cluster.others(cluster.master().await);
+    let endpoint = Vec::from_iter(replicas.iter().map(|replica| cluster.addr(*replica).to_string())).join(";");
+    let producer = Client::start(Sdk::Go, Kind::Producer, "T", &[("endpoint", &endpoint), DEFAULT_TIMEOUT]).unwrap();
+    producer.send("before", &[]);
+    let master = cluster.fail_over(Fault::Stop).await.new;
+    // If the route named the old master, this send would wait for it until the SDK gave up.
+    producer.send("after", &[]);
+    cluster.client(master).wait_for_offset("T", 0, 2).await;
 }

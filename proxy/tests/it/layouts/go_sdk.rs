@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use grpc::proto::telemetry_command::Command;
-use grpc::proto::{self, ClientType, Code};
+use grpc::proto::{self, AddressScheme, ClientType, Code};
 use grpc_client::{Call, Client};
 use remoting::RequestCode;
 use serde_json::json;
@@ -100,6 +100,16 @@ async fn a_go_client_does_not_come_to_depend_on_a_replica_or_on_a_master_without
             (ports == master_port).then_some(())
         };
         cluster.wait("the master's address", names_master).await;
+
+        // With a list of IP addresses, the client can leave any broker that stops.
+        let address =
+            |broker| proto::Address { host: "127.0.0.1".to_owned(), port: cluster.addr(broker).port().into() };
+        for (scheme, is_kept) in [(AddressScheme::IPv4, true), (AddressScheme::DomainName, false)] {
+            let list = Some(proto::Endpoints { scheme: scheme.into(), addresses: vec![address(1), address(2)] });
+            let request = proto::QueryRouteRequest { topic: resource("T"), endpoints: list.clone() };
+            let route: proto::QueryRouteResponse = go.unary("QueryRoute", &request).await.unwrap();
+            assert_eq!(route.message_queues[0].broker.as_ref().unwrap().endpoints == list, is_kept, "{scheme:?}");
+        }
     }
 }
 
