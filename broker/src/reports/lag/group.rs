@@ -33,6 +33,10 @@ impl ConsumerLag {
         topics.extend(declared.iter().filter_map(|name| self.topics.get(name)));
 
         let (mut lags, mut retries) = (Vec::new(), BTreeMap::<String, TopicLag>::new());
+        // A group can have retry topics with the names of both versions.
+        let mut add_retries = |lag: TopicLag| {
+            retries.entry(lag.shown_topic().to_owned()).and_modify(|known| known.add(&lag)).or_insert(lag);
+        };
         for topic in topics {
             let is_declared = declared.contains(topic.topic_name.as_str());
             let unstarted = if is_declared { UnstartedQueueLag::FromExpectedStart } else { UnstartedQueueLag::Omitted };
@@ -43,11 +47,10 @@ impl ConsumerLag {
             }
             let owner = self.topics.retry_owner(&lag.topic.topic_name).filter(|owner| owner.group == *group);
             if let Some(owner) = owner {
-                lags.push(lag.without_counts());
+                add_retries(lag.without_counts());
                 lag.popped_topic = Some(owner.topic);
             }
-            // A group can have retry topics with the names of both versions.
-            retries.entry(lag.shown_topic().to_owned()).and_modify(|known| known.add(&lag)).or_insert(lag);
+            add_retries(lag);
         }
         lags.extend(retries.into_values());
         lags
