@@ -36,17 +36,19 @@ impl LoadBalancer {
 
     /// HAProxy in HTTP mode, which balances single calls.
     pub fn haproxy(servers: &[SocketAddr]) -> LoadBalancer {
-        let servers: String = (0..).zip(servers).map(|(id, it)| format!("server s{id} {it} proto h2\n")).collect();
-        let timeouts = "timeout connect 5s\ntimeout client 10m\ntimeout server 10m";
-        let config = |address| format!("listen grpc\nmode http\n{timeouts}\nbind {address} proto h2\n{servers}");
-        LoadBalancer::start(LoadBalancer::program("haproxy"), &["-db", "-n", "1000", "-f"], config)
+        LoadBalancer::haproxy_with("mode http", "proto h2", servers)
     }
 
     /// HAProxy in TCP mode, which balances connections and tries the next server if one is down.
     pub fn haproxy_tcp(servers: &[SocketAddr]) -> LoadBalancer {
-        let servers: String = (0..).zip(servers).map(|(id, it)| format!("server s{id} {it}\n")).collect();
-        let options = "option redispatch 1\ntimeout connect 5s\ntimeout client 10m\ntimeout server 10m";
-        let config = |address| format!("listen grpc\nmode tcp\n{options}\nbind {address}\n{servers}");
+        LoadBalancer::haproxy_with("mode tcp\noption redispatch 1", "", servers)
+    }
+
+    /// `protocol` applies to the clients and to the servers.
+    fn haproxy_with(settings: &str, protocol: &str, servers: &[SocketAddr]) -> LoadBalancer {
+        let servers: String = (0..).zip(servers).map(|(id, it)| format!("server s{id} {it} {protocol}\n")).collect();
+        let timeouts = "timeout connect 5s\ntimeout client 10m\ntimeout server 10m";
+        let config = |address| format!("listen grpc\n{settings}\n{timeouts}\nbind {address} {protocol}\n{servers}");
         LoadBalancer::start(LoadBalancer::program("haproxy"), &["-db", "-n", "1000", "-f"], config)
     }
 
