@@ -22,9 +22,9 @@ use std::time::Duration;
 use serde::{Serialize, Serializer};
 
 pub use self::production::{MIN_OPEN_FILES, missed_items, replica_differences};
-use crate::CommandLine;
 use crate::audit::Audit;
-use crate::snapshot::{GroupState, Snapshot};
+use crate::snapshot::{BrokerState, GroupState, Snapshot};
+use crate::{Broker, CommandLine};
 
 /// Returns all findings, the most severe first. Those of one group keep the order of [`diagnose_group`].
 pub fn diagnose(snapshot: &Snapshot, thresholds: &Thresholds) -> Vec<Finding> {
@@ -178,6 +178,16 @@ pub enum Subject {
         /// Its name.
         name: String,
     },
+}
+
+impl Subject {
+    fn of_broker(broker: &Broker) -> Subject {
+        Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }
+    }
+
+    fn of_state(broker: &BrokerState) -> Subject {
+        Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }
+    }
 }
 
 impl fmt::Display for Subject {

@@ -96,10 +96,6 @@ pub(super) fn allow_mixed_shared_group(
             .to_owned();
 }
 
-fn about(broker: &Broker) -> Subject {
-    Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }
-}
-
 fn list(names: &BTreeSet<String>) -> String {
     Vec::from_iter(names.iter().map(String::as_str)).join(", ")
 }
@@ -171,7 +167,7 @@ fn excess_write_queues(audit: &Audit) -> impl Iterator<Item = Finding> {
     topics.map(|((topic, broker), count)| {
         let summary = format!("Producers send to queues of {topic} that no consumer reads.");
         let raise = CommandLine::new("alterTopic").option("-t", topic).option("-r", count);
-        Finding::new(Cause::UnreadableQueues, Severity::Warning, about(broker), summary)
+        Finding::new(Cause::UnreadableQueues, Severity::Warning, Subject::of_broker(broker), summary)
             .evidence([format!("writeQueueNums is {count}, and readQueueNums is lower")])
             .advice("Raise the number of read queues.")
             .commands([raise.option("-b", &broker.address)])
@@ -234,7 +230,12 @@ fn overdue(broker: &Broker, backlog: &Backlog, thresholds: &Thresholds) -> Optio
     let (messages, age) =
         (counted(overdue.messages, "scheduled or delayed message"), duration(Duration::from_millis(overdue.age)));
     let finding = |severity| {
-        Finding::new(Cause::OverdueMessages, severity, about(broker), format!("It is {age} behind with {messages}."))
+        Finding::new(
+            Cause::OverdueMessages,
+            severity,
+            Subject::of_broker(broker),
+            format!("It is {age} behind with {messages}."),
+        )
     };
     let resume = CommandLine::new("updateBrokerConfig").option("-k", "timerStopEnqueue").option("-v", false);
     Some(match overdue.is_timer_stopped {
@@ -249,7 +250,7 @@ fn overdue(broker: &Broker, backlog: &Backlog, thresholds: &Thresholds) -> Optio
 fn undelivered(cause: Cause, broker: &Broker, messages: &Undelivered, summary: String) -> Finding {
     let age = Duration::from_millis(messages.age);
     let severity = if age < WARNING_PERIOD { Severity::Warning } else { Severity::Info };
-    let subject = messages.group.clone().map_or_else(|| about(broker), |name| Subject::Group { name });
+    let subject = messages.group.clone().map_or_else(|| Subject::of_broker(broker), |name| Subject::Group { name });
     Finding::new(cause, severity, subject, summary).evidence([format!(
         "{} noticed the last one {} ago",
         broker.name,
@@ -322,7 +323,7 @@ fn draining(status: &DrainStatus) -> Finding {
         true => "It is drained, and can be stopped.".to_owned(),
         false => format!("It is draining, and still holds {}.", counted(status.messages(), "message")),
     };
-    Finding::new(Cause::Draining, Severity::Info, about(&status.broker), summary)
+    Finding::new(Cause::Draining, Severity::Info, Subject::of_broker(&status.broker), summary)
         .evidence(status.lines())
         .advice("Stop it when the drain is complete. drain --cancel lets it accept messages again.")
         .commands([CommandLine::new("drain").option("-b", &status.broker.name).flag("--status")])

@@ -11,13 +11,13 @@ use crate::snapshot::BrokerState;
 use crate::time;
 
 pub(super) fn of_broker(broker: &BrokerState, now: i64) -> Option<Finding> {
-    let subject = Subject::Broker { name: broker.name.clone(), address: broker.address.clone() };
+    let subject = Subject::of_state(broker);
     let entry = broker.runtime_entry(CERTIFICATE_VALIDITY_ENTRY).or(broker.runtime_entry(CERTIFICATE_EXPIRY_ENTRY))?;
     expiry(subject, "Its certificate", entry, now)
 }
 
 pub(super) fn failed_reload_of_broker(broker: &BrokerState) -> Option<Finding> {
-    let subject = Subject::Broker { name: broker.name.clone(), address: broker.address.clone() };
+    let subject = Subject::of_state(broker);
     Some(failed_reload(subject, "It", broker.runtime_entry(TLS_RELOAD_ERROR_ENTRY)?))
 }
 

@@ -59,7 +59,7 @@ fn invalid_acl_file(broker: &BrokerState) -> Option<Finding> {
 
 fn broker_panics(broker: &BrokerState) -> Option<Finding> {
     let jobs = broker.runtime_entry(PANICKED_JOBS_ENTRY)?;
-    Some(panicked_jobs(Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }, jobs))
+    Some(panicked_jobs(Subject::of_state(broker), jobs))
 }
 
 /// The names in `jobs` are separated by commas.
@@ -122,7 +122,7 @@ fn missing_brokers(snapshot: &Snapshot, thresholds: &Thresholds) -> Option<Findi
 }
 
 pub(super) fn about(broker: &BrokerState, cause: Cause, severity: Severity, summary: impl Into<String>) -> Finding {
-    let subject = Subject::Broker { name: broker.name.clone(), address: broker.address.clone() };
+    let subject = Subject::of_state(broker);
     Finding::new(cause, severity, subject, summary)
 }
 

@@ -23,9 +23,11 @@ const EARLY_DELETION_ADVICE: &str = "The disk usage forced the broker to delete 
     instead. See docs/runbooks.md#the-disk-fills.";
 
 pub(super) fn findings(broker: &Broker, backlog: &Backlog, snapshot: &Snapshot) -> Vec<Finding> {
-    let mut findings = Vec::from_iter(backlog.disk_forecast.as_ref().map(|it| disk_filling(broker, it)));
-    for finding in &mut findings {
-        name_largest_topics(finding, broker, &backlog.largest_topics, snapshot);
+    let mut findings = Vec::new();
+    if let Some(forecast) = &backlog.disk_forecast {
+        let mut finding = disk_filling(broker, forecast);
+        name_largest_topics(&mut finding, broker, &backlog.largest_topics, snapshot);
+        findings.push(finding);
     }
     findings.extend(backlog.topics_at_quota.iter().map(|rejections| topic_at_quota(broker, rejections)));
     findings
@@ -78,10 +80,6 @@ fn has_deleted_early(backlog: &Backlog) -> bool {
     backlog.early_deletion_age.is_some_and(|age| Duration::from_millis(age) < EARLY_DELETION_PERIOD)
 }
 
-fn about(broker: &Broker) -> Subject {
-    Subject::Broker { name: broker.name.clone(), address: broker.address.clone() }
-}
-
 fn disk_filling(broker: &Broker, forecast: &DiskForecast) -> Finding {
     let (usage, limit, time) =
         (forecast.usage_percent, forecast.max_usage_percent, duration(Duration::from_millis(forecast.time)));
@@ -100,11 +98,11 @@ fn disk_filling(broker: &Broker, forecast: &DiskForecast) -> Finding {
     let line = |loss: &Undelivered| {
         format!("group {} would lose {}", loss.group.as_deref().unwrap_or_default(), describe_loss(loss))
     };
-    Finding::new(Cause::DiskFilling, severity, about(broker), summary).evidence(losses.into_iter().map(line)).advice(
-        format!(
+    Finding::new(Cause::DiskFilling, severity, Subject::of_broker(broker), summary)
+        .evidence(losses.into_iter().map(line))
+        .advice(format!(
             "Limit the topic that fills the disk, add disk space, {alternative} See docs/runbooks.md#the-disk-fills."
-        ),
-    )
+        ))
 }
 
 /// Lists the topics, and adds the command that stops the fastest one at its present size.
@@ -136,7 +134,7 @@ fn topic_at_quota(broker: &Broker, rejections: &Undelivered) -> Finding {
     Finding::new(
         Cause::TopicAtQuota,
         Severity::Warning,
-        about(broker),
+        Subject::of_broker(broker),
         format!("It rejects sends to {topic}, which is at its {QUOTA_BYTES}."),
     )
     .evidence([format!("it has rejected {}, the last one {age} ago", counted(rejections.messages, "send"))])

@@ -47,7 +47,7 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
 
 /// The address of `group` is that of its load balancer.
 pub(super) fn unreachable_group(group: &Broker, error: &str) -> Finding {
-    let subject = Subject::Broker { name: group.name.clone(), address: group.address.clone() };
+    let subject = Subject::of_broker(group);
     let summary = "The master responds, but the address that clients get for its replica group does not.";
     Finding::new(Cause::WrongAdvertisedAddress, Severity::Warning, subject, summary)
         .evidence([error.to_owned()])

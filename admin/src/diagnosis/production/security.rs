@@ -35,7 +35,7 @@ pub(super) fn tls(broker: &Configured<'_>) -> Option<Finding> {
 }
 
 pub(super) fn replication_port(broker: &Configured<'_>) -> Option<Finding> {
-    let subject = Subject::Broker { name: broker.state.name.clone(), address: broker.state.address.clone() };
+    let subject = Subject::of_state(broker.state);
     let port = broker.key::<u16>("haListenPort").map(|port| format!(" {port}")).unwrap_or_default();
     let action = format!("read all messages from its replication port{port}");
     open_port(subject, broker.entry::<String>(PEER_CHECK_ENTRY).as_deref(), &action, "haAddresses")
