@@ -119,8 +119,8 @@ groups:
           summary: "Sends to {{ $labels.node_id }} are slow"
           description: "One in 100 takes more than a second: a disk or a replica is slow. See docs/troubleshooting.md#symptoms."
 
-      # Slaves are left out: their consumer offsets trail those of the master. So are the retry topics of pops, which count no
-      # messages, because the original topic has the same age.
+      # Slaves are left out: their consumer offsets trail those of the master.
+      # The retry topic of pops is left out too, because its original topic reports the same age.
       - alert: ConsumerLagHigh
         expr: |
           max by (cluster, consumer_group, topic) (

@@ -11,7 +11,7 @@ use crate::{Admin, Broker, CommandLine, Error, Replicas, Target};
 
 /// A request to skip one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Skip {
+pub struct MessageSkip {
     /// The consumer group.
     pub group: String,
     /// The topic.
@@ -20,7 +20,7 @@ pub struct Skip {
     pub message: MessageSelection,
 }
 
-/// Names the message of a [`Skip`].
+/// Names the message of a [`MessageSkip`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MessageSelection {
     /// The message has this id or offset id.
@@ -36,11 +36,11 @@ pub enum MessageSelection {
     },
 }
 
-impl Skip {
+impl MessageSkip {
     /// Creates the request for the message at an offset.
-    pub fn at_offset(group: &str, topic: &str, broker: &str, queue_id: i32, offset: i64) -> Skip {
+    pub fn at_offset(group: &str, topic: &str, broker: &str, queue_id: i32, offset: i64) -> MessageSkip {
         let message = MessageSelection::InQueue { broker: broker.to_owned(), queue_id, offset: Some(offset) };
-        Skip { group: group.to_owned(), topic: topic.to_owned(), message }
+        MessageSkip { group: group.to_owned(), topic: topic.to_owned(), message }
     }
 
     /// Returns the `mqadmin` command that does the same.
@@ -62,13 +62,13 @@ impl Skip {
 impl Admin {
     /// Returns the message that [`Admin::skip_message`] would skip. Nothing changes.
     #[doc(hidden)]
-    pub async fn plan_skip(&self, skip: &Skip) -> Result<SkippedMessage, Error> {
+    pub async fn plan_skip(&self, skip: &MessageSkip) -> Result<SkippedMessage, Error> {
         Ok(self.find_skipped(skip).await?.1)
     }
 
     /// Stores a message as a dead letter of the group, and resets the group to the next message.
     #[doc(hidden)]
-    pub async fn skip_message(&self, skip: &Skip) -> Result<SkippedMessage, Error> {
+    pub async fn skip_message(&self, skip: &MessageSkip) -> Result<SkippedMessage, Error> {
         let (address, plan) = self.find_skipped(skip).await?;
         if plan.outcome == SkipOutcome::AlreadySkipped {
             return Ok(plan);
@@ -91,7 +91,7 @@ impl Admin {
     }
 
     /// Returns the address of the message's broker, and its response to a dry run.
-    async fn find_skipped(&self, skip: &Skip) -> Result<(String, SkippedMessage), Error> {
+    async fn find_skipped(&self, skip: &MessageSkip) -> Result<(String, SkippedMessage), Error> {
         let dry_run = skip.request().field("dryRun", true);
         let (broker, queue_id, offset) = match &skip.message {
             MessageSelection::Id(id) => return self.find_by_id(&skip.topic, id, &dry_run.field("msgId", id)).await,

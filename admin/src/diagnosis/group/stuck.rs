@@ -10,7 +10,7 @@ use super::{Case, LONG_STALL, name, stalled, wait_time};
 use crate::CommandLine;
 use crate::diagnosis::units::{counted, duration};
 use crate::diagnosis::{Cause, Finding, OBSERVATION_TIME, Severity};
-use crate::offsets::Skip;
+use crate::offsets::MessageSkip;
 use crate::snapshot::{GroupTopic, Mode, QueueState};
 
 /// A reset reaches a running consumer within this time.
@@ -44,7 +44,7 @@ impl Case<'_> {
         };
         let skip = |(topic, queue): &(&GroupTopic, &QueueState)| {
             let offset = oldest(queue).cast_signed();
-            Skip::at_offset(&self.group.name, &topic.name, &queue.broker, queue.queue_id, offset).command_line()
+            MessageSkip::at_offset(&self.group.name, &topic.name, &queue.broker, queue.queue_id, offset).command_line()
         };
         let skips = stuck.iter().filter(|(_, queue)| self.can_skip(queue)).map(skip);
         let message = CommandLine::new("queryMsgByOffset").option("-t", &topic.name).option("-b", &queue.broker);

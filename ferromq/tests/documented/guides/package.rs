@@ -8,7 +8,7 @@ use std::process::Command;
 use crate::page;
 
 /// The account `nobody` stands for the package's user, so that the test adds no account to the host.
-const NOBODY: u32 = 65534;
+const NOBODY_ID: u32 = 65534;
 
 /// The files of `packaging/conf/` with which the guides' servers start, and their names in `/etc/ferromq`.
 const CONFIG_FILES: [(&str, &str); 4] = [
@@ -30,10 +30,10 @@ impl ServerAccount {
     /// Returns an unprivileged account that can reach the test's new `directory`. Without root, it returns the test's own
     /// account, and reports that the owners of files are not checked.
     pub(super) fn for_directory(directory: &Path) -> ServerAccount {
-        let prefix = format!("setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups");
+        let prefix = format!("setpriv --reuid {NOBODY_ID} --regid {NOBODY_ID} --clear-groups");
         let probe = format!("{prefix} test -x \"$0\" -a -w \"$0/..\"");
         if Command::new("sh").args(["-c", &probe]).arg(directory).output().unwrap().status.success() {
-            return ServerAccount { uid: NOBODY, gid: NOBODY, prefix };
+            return ServerAccount { uid: NOBODY_ID, gid: NOBODY_ID, prefix };
         }
         test_support::skip("the servers' own user needs root, setpriv and a public TMPDIR; the guide ran as one user");
         let own = directory.metadata().unwrap();

@@ -25,7 +25,7 @@ struct RejectingSource {
 }
 
 impl RejectingSource {
-    const REJECTIONS: u32 = 1;
+    const REJECTIONS_PER_CODE: u32 = 1;
 
     fn start(master: &Ferromq, rejection: (ResponseCode, &'static str)) -> Arc<RejectingSource> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -55,7 +55,7 @@ impl RejectingSource {
             let mut server = TcpStream::connect(if is_for_name_server { &self.name_server } else { &self.broker })?;
             write(&mut server, &request)?;
             let mut response = read(&mut server)?;
-            if count <= Self::REJECTIONS {
+            if count <= Self::REJECTIONS_PER_CODE {
                 (response.code, response.remark) = (self.rejection.0.0, Some(self.rejection.1.to_owned()));
                 response.body.clear();
             } else if is_for_name_server {
@@ -93,7 +93,7 @@ fn a_shadow_retries_each_request_that_a_starting_source_rejects() {
         let source = RejectingSource::start(&master, (code, STARTING));
         let shadow = start_shadow(dir.path(), &format!("-n {} --listen-port 0 {flags}", source.address));
         let requests = source.requests_by_code.lock().unwrap()[&RequestCode::GET_BROKER_RUNTIME_INFO.0];
-        assert!(requests > RejectingSource::REJECTIONS);
+        assert!(requests > RejectingSource::REJECTIONS_PER_CODE);
         assert_eq!(shadow.stop("INT"), Some(0));
     }
 }

@@ -15,10 +15,10 @@ use super::*;
 use crate::transport::address_list::AddressListFilter;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const DATA: u8 = 0;
-const HEADERS: u8 = 1;
-const RST_STREAM: u8 = 3;
-const SETTINGS: u8 = 4;
+const DATA_FRAME: u8 = 0;
+const HEADERS_FRAME: u8 = 1;
+const RST_STREAM_FRAME: u8 = 3;
+const SETTINGS_FRAME: u8 = 4;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const PADDED_WITH_PRIORITY: u8 = 0x28;
@@ -50,14 +50,14 @@ fn header_block(authority: &str, is_huffman: bool) -> Vec<u8> {
 
 /// Returns the type of the frame that follows the response's headers.
 async fn call(socket: &mut TcpStream, stream: u32, block: &[u8]) -> u8 {
-    let request = [frame(HEADERS, END_HEADERS, stream, block), frame(DATA, END_STREAM, stream, &[0; 5])];
+    let request = [frame(HEADERS_FRAME, END_HEADERS, stream, block), frame(DATA_FRAME, END_STREAM, stream, &[0; 5])];
     socket.write_all(&request.concat()).await.unwrap();
     loop {
         let mut header = [0; 9];
         socket.read_exact(&mut header).await.unwrap();
         let mut payload = vec![0; u32::from_be_bytes([0, header[0], header[1], header[2]]) as usize];
         socket.read_exact(&mut payload).await.unwrap();
-        if header[5..] == stream.to_be_bytes() && header[3] != HEADERS {
+        if header[5..] == stream.to_be_bytes() && header[3] != HEADERS_FRAME {
             return header[3];
         }
     }
@@ -67,11 +67,11 @@ async fn call(socket: &mut TcpStream, stream: u32, block: &[u8]) -> u8 {
 async fn calls_with_an_address_list_get_responses() {
     let server = Running::start(Limits::default());
     let long_list = ["192.168.100.200:10911"; 20].join(";");
-    let accepted = LISTS.into_iter().chain([&*long_list, "10.0.0.1:8081"]).map(|authority| (authority, DATA));
-    for (authority, expected) in accepted.chain([("a:1:2", RST_STREAM)]) {
+    let accepted = LISTS.into_iter().chain([&*long_list, "10.0.0.1:8081"]).map(|authority| (authority, DATA_FRAME));
+    for (authority, expected) in accepted.chain([("a:1:2", RST_STREAM_FRAME)]) {
         for is_huffman in [true, false] {
             let mut socket = TcpStream::connect(server.address).await.unwrap();
-            socket.write_all(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat()).await.unwrap();
+            socket.write_all(&[PREFACE, &frame(SETTINGS_FRAME, 0, 0, &[])].concat()).await.unwrap();
             let (spelled_out, from_table) = (header_block(authority, is_huffman), [0x83, 0x86, 0xbf, 0xbe]);
             // A client spells the authority out again when other headers have pushed it out of the table.
             for (stream, block) in [(1, &spelled_out[..]), (3, &from_table), (5, &spelled_out)] {
@@ -120,18 +120,18 @@ proptest! {
         (part_bytes, read_bytes) in (1..400usize, 1..400usize),
     ) {
         let connection = |authority| {
-            let mut bytes = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
+            let mut bytes = [PREFACE, &frame(SETTINGS_FRAME, 0, 0, &[])].concat();
             for (is_huffman, is_padded, body) in &calls {
                 // The block begins with a new table size and a header whose name is spelled out.
                 let prefix = [&[0x3f, 0xe1, 0x1f, 0][..], &literal("name", true), &literal("a:1;b:2", false)].concat();
                 let block = [prefix, header_block(authority, *is_huffman)].concat();
                 bytes.extend(match is_padded {
-                    true => frame(HEADERS, PADDED_WITH_PRIORITY, 1, &[&[2, 0, 0, 0, 0, 0x41][..], &block, &[0; 2]].concat()),
-                    false => frame(HEADERS, END_HEADERS, 1, &block),
+                    true => frame(HEADERS_FRAME, PADDED_WITH_PRIORITY, 1, &[&[2, 0, 0, 0, 0, 0x41][..], &block, &[0; 2]].concat()),
+                    false => frame(HEADERS_FRAME, END_HEADERS, 1, &block),
                 });
                 // A message that looks like a request stays as it is.
-                let lookalike = frame(HEADERS, END_HEADERS, 1, &header_block(LISTS[0], true));
-                bytes.extend(frame(DATA, 0, 1, &[&lookalike[..], body].concat()));
+                let lookalike = frame(HEADERS_FRAME, END_HEADERS, 1, &header_block(LISTS[0], true));
+                bytes.extend(frame(DATA_FRAME, 0, 1, &[&lookalike[..], body].concat()));
             }
             bytes
         };
@@ -144,13 +144,13 @@ proptest! {
         start in prop::sample::select(vec![&[][..], &[0x41, 0x88, 0xfb], &[0x41, 0xff, 0xff, 0xff]]),
         rest in vec(any::<u8>(), 0..40),
     ) {
-        let input = [PREFACE, &frame(HEADERS, flags, 1, &[start, &rest].concat())].concat();
+        let input = [PREFACE, &frame(HEADERS_FRAME, flags, 1, &[start, &rest].concat())].concat();
         prop_assert_eq!(filtered(&input, 7, 64).len(), input.len());
     }
 }
 
 #[test]
 fn an_oversized_frame_is_not_held_back() {
-    let input = [PREFACE, &frame(HEADERS, 0, 1, &[0; 20_000])[..100]].concat();
+    let input = [PREFACE, &frame(HEADERS_FRAME, 0, 1, &[0; 20_000])[..100]].concat();
     assert_eq!(filtered(&input, 7, 64), input);
 }

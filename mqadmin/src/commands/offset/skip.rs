@@ -1,6 +1,6 @@
 //! Makes one message a dead letter of a group, so that the group continues after it.
 
-use admin::offsets::{MessageSelection, Skip};
+use admin::offsets::{MessageSelection, MessageSkip};
 use admin::text::one_line;
 use remoting::body::skip::{SkipOutcome, SkippedMessage};
 
@@ -31,7 +31,7 @@ pub(super) const SKIP: Command =
 
 async fn run(context: &Context) -> Result<(), Failure> {
     let (group, topic) = (context.required("g")?, context.required("t")?);
-    let skip = Skip { group: group.to_owned(), topic: topic.to_owned(), message: selection(context)? };
+    let skip = MessageSkip { group: group.to_owned(), topic: topic.to_owned(), message: selection(context)? };
     let message = match context.has("dry-run") {
         true => context.admin()?.plan_skip(&skip).await?,
         false => context.admin()?.skip_message(&skip).await?,

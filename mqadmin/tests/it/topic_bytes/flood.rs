@@ -83,12 +83,12 @@ async fn doctor_warns_before_an_early_deletion_and_explains_it_afterwards() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quota_stops_the_flood_before_anything_is_deleted() {
-    const QUOTA: u64 = 20_000_000;
+    const QUOTA_BYTES: u64 = 20_000_000;
     let Some(disk) = SmallDisk::mount(DISK_MEGABYTES) else { return };
     let (cluster, mqadmin) = start(&disk).await;
     disk.fill_to(60);
-    mqadmin.ok(&format!("alterTopic -c C1 -t clicks -a +quota.bytes={QUOTA}")).await;
-    let is_full = |bytes: u64| (QUOTA - CLICK_BYTES as u64..QUOTA + 1000).contains(&bytes);
+    mqadmin.ok(&format!("alterTopic -c C1 -t clicks -a +quota.bytes={QUOTA_BYTES}")).await;
+    let is_full = |bytes: u64| (QUOTA_BYTES - CLICK_BYTES as u64..QUOTA_BYTES + 1000).contains(&bytes);
     // A send in progress can count twice until the next count, so the first rejection may be early.
     eventually(async || {
         flood(&cluster, 0.87).await;

@@ -12,13 +12,13 @@ use test_support::eventually;
 use super::{reported_bytes, scanned_bytes};
 use crate::{assert_has, start, topic_config};
 
-const QUOTA: u64 = 100_000;
+const QUOTA_BYTES: u64 = 100_000;
 const BODY_BYTES: usize = 10_000;
 /// A record of the tests has fewer bytes than this besides its body.
 const MAX_OVERHEAD: u64 = 400;
 
 fn with_quota(topic: &str) -> Command {
-    create_topic(topic, 1).field("attributes", format!("+quota.bytes={QUOTA}"))
+    create_topic(topic, 1).field("attributes", format!("+quota.bytes={QUOTA_BYTES}"))
 }
 
 fn large_message(topic: &str, properties: &str) -> Command {
@@ -36,11 +36,11 @@ fn assert_rejected(response: &Command, topic: &str, limit: &str) {
 async fn fill_quota(cluster: &Cluster, broker: usize, client: &TestClient, topic: &str, request: Command) -> u64 {
     let bytes = || scanned_bytes(cluster, broker, &BTreeMap::new())[topic];
     let is_full = async || {
-        for _ in 0..=QUOTA as usize / BODY_BYTES {
+        for _ in 0..=QUOTA_BYTES as usize / BODY_BYTES {
             let response = client.call(request.clone()).await;
             if response.code != 0 {
-                assert_rejected(&response, topic, &format!("quota.bytes={QUOTA}"));
-                return bytes() + BODY_BYTES as u64 > QUOTA;
+                assert_rejected(&response, topic, &format!("quota.bytes={QUOTA_BYTES}"));
+                return bytes() + BODY_BYTES as u64 > QUOTA_BYTES;
             }
         }
         panic!("the topic {topic} has accepted more than its quota");
@@ -64,7 +64,7 @@ async fn the_quota_holds_for_every_kind_of_send_through_a_proxy_and_after_a_rest
     for (topic, request) in &sends {
         cluster.create_topic(with_quota(topic), [0]).await;
         let bytes = fill_quota(&cluster, 0, &proxy, topic, request.clone()).await;
-        assert!(bytes <= QUOTA + 2 * MAX_OVERHEAD, "{topic} has {bytes} bytes");
+        assert!(bytes <= QUOTA_BYTES + 2 * MAX_OVERHEAD, "{topic} has {bytes} bytes");
     }
     let grpc = sdk::connect(cluster.proxy(0).grpc_addr(), "producer").await;
     let status = sdk::try_send(&grpc, sdk::message("plain", &part.repeat(2))).await.status.unwrap();
@@ -113,11 +113,11 @@ async fn accepted_messages_pass_a_full_topic_which_stays_full_after_a_failover()
     client.ok(set(message("T", 0, "", "from an acting master"), "producerGroup", "InnerProducerGroup_bk2_1")).await;
     client.wait_for_offset("T", 0, 5).await;
 
-    client.ok(create_topic("T", 1).field("attributes", format!("+quota.bytes={QUOTA},-produce.rate"))).await;
+    client.ok(create_topic("T", 1).field("attributes", format!("+quota.bytes={QUOTA_BYTES},-produce.rate"))).await;
     fill_quota(&cluster, cluster.master().await, &client, "T", large_message("T", "")).await;
     let replica = cluster.others(cluster.master().await)[0];
     let is_counted =
-        |bytes: BTreeMap<String, u64>| bytes.get("T").is_some_and(|bytes| bytes + BODY_BYTES as u64 > QUOTA);
+        |bytes: BTreeMap<String, u64>| bytes.get("T").is_some_and(|bytes| bytes + BODY_BYTES as u64 > QUOTA_BYTES);
     eventually(async || reported_bytes(&cluster, replica).await.is_some_and(is_counted)).await;
     let master = cluster.fail_over(Fault::Kill).await.new;
     assert_rejected(&cluster.client(master).call(large_message("T", "")).await, "T", "quota.bytes");
@@ -150,14 +150,18 @@ async fn retention_frees_a_quota_also_on_a_broker_whose_only_file_never_fills() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rate_counts_the_messages_of_batches_and_limits_only_its_topic_on_its_broker() {
-    const RATE: usize = 20;
+    const MESSAGES_PER_SECOND: usize = 20;
     let (cluster, mqadmin) = start(Cluster::builder(), 1).await;
-    mqadmin.ok(&format!("alterTopic -b {} -t orders -a +produce.rate={RATE}", cluster.addr(0))).await;
+    mqadmin.ok(&format!("alterTopic -b {} -t orders -a +produce.rate={MESSAGES_PER_SECOND}", cluster.addr(0))).await;
     let (client, request, began) = (cluster.client(0), batch("orders", 0, "", &[("", "m"); 5]), Instant::now());
     let responses = futures_util::future::join_all((0..100).map(|_| client.call(request.clone()))).await;
     let (accepted, rejected): (Vec<_>, Vec<_>) = responses.into_iter().partition(|response| response.code == 0);
-    let limit = RATE as f64 * (1.0 + began.elapsed().as_secs_f64());
-    assert!((RATE as f64..=limit).contains(&(5.0 * accepted.len() as f64)), "{} batches", accepted.len());
+    let limit = MESSAGES_PER_SECOND as f64 * (1.0 + began.elapsed().as_secs_f64());
+    assert!(
+        (MESSAGES_PER_SECOND as f64..=limit).contains(&(5.0 * accepted.len() as f64)),
+        "{} batches",
+        accepted.len()
+    );
     assert_rejected(&rejected[0], "orders", "produce.rate=20");
     eventually(async || client.call(request.clone()).await.code == 0).await;
     for _ in 0..20 {

@@ -1,7 +1,7 @@
 //! Skips the message that blocks a queue.
 
 use admin::diagnosis::Finding;
-use admin::offsets::Skip;
+use admin::offsets::MessageSkip;
 use admin::snapshot::QueueDetails;
 use maud::{Markup, html};
 use remoting::body::skip::{SkipOutcome, SkippedMessage};
@@ -16,7 +16,7 @@ pub(super) fn button(request: &Request, group: &str, queue: &QueueDetails, findi
     let state = &queue.state;
     let offset = state.oldest_offset.unwrap_or(state.consumer_offset);
     let command =
-        Skip::at_offset(group, &queue.topic, &state.broker, state.queue_id, offset.cast_signed()).command_line();
+        MessageSkip::at_offset(group, &queue.topic, &state.broker, state.queue_id, offset.cast_signed()).command_line();
     findings.iter().find(|finding| finding.commands.contains(&command))?;
     let fields = html! {
         (form::hidden("name", group))
@@ -54,11 +54,11 @@ pub(super) async fn apply(request: &Request) -> Result<Done, Failure> {
     Ok(Done::new(result, Url::group(&skip.group)).command(command(request, &skip)))
 }
 
-fn read(request: &Request) -> Result<Skip, Failure> {
+fn read(request: &Request) -> Result<MessageSkip, Failure> {
     let (Some(queue_id), Some(offset)) = (request.parse("queue")?, request.parse("offset")?) else {
         return Err(Failure::invalid("A skip needs a queue and an offset."));
     };
-    Ok(Skip::at_offset(
+    Ok(MessageSkip::at_offset(
         request.required("name")?,
         request.required("topic")?,
         request.required("broker")?,
@@ -67,7 +67,7 @@ fn read(request: &Request) -> Result<Skip, Failure> {
     ))
 }
 
-fn command(request: &Request, skip: &Skip) -> String {
+fn command(request: &Request, skip: &MessageSkip) -> String {
     skip.command_line().name_servers(&request.admin().settings().name_servers).to_string()
 }
 
