@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use metrics::{Label, SharedString};
-use metrics_exporter_prometheus::formatting::sanitize_label_key;
+use metrics::Label;
+use metrics_exporter_prometheus::formatting::{sanitize_label_key, sanitize_label_value};
 
 /// Returns `own`, followed by the labels of `configured` (`key:value,key:value`). The names are valid and unique.
 ///
@@ -15,8 +15,8 @@ pub(super) fn common(own: &[(&'static str, &str)], configured: &str) -> Vec<Labe
         values.entry(sanitize(key)).or_default().push(value);
     }
     values.retain(|name, _| own.iter().all(|(own, _)| own != name));
-    let configured = values.into_iter().map(|(name, values)| label(name, &values.join(";")));
-    own.iter().map(|(name, value)| label(*name, value)).chain(configured).collect()
+    let configured = values.into_iter().map(|(name, values)| Label::new(name, values.join(";")));
+    own.iter().map(|(name, value)| Label::new(*name, (*value).to_owned())).chain(configured).collect()
 }
 
 /// Parses `key:value,key:value`. The last value of a repeated key counts; an entry without a key or a colon is ignored.
@@ -24,10 +24,12 @@ pub(super) fn parse(configured: &str) -> BTreeMap<&str, &str> {
     configured.split(',').filter_map(|pair| pair.split_once(':')).filter(|(key, _)| !key.is_empty()).collect()
 }
 
-/// Returns a label that Prometheus reads with exactly this value.
-pub(super) fn label(name: impl Into<SharedString>, value: &str) -> Label {
+/// Appends a label to a list in Prometheus' text format. Prometheus reads exactly this value.
+pub(super) fn append(list: &mut String, name: &str, value: &str) {
     // The exporter takes a backslash before a quote or another backslash for an escape that is already there.
-    Label::new(name, value.replace('\\', r"\\"))
+    let value = sanitize_label_value(&value.replace('\\', r"\\"));
+    let separator = if list.is_empty() { "" } else { "," };
+    list.extend([separator, &sanitize_label_key(name), "=\"", &value, "\""]);
 }
 
 /// Replaces invalid characters with `_`. Prometheus reserves the names that begin with `__`.

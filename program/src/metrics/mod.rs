@@ -195,6 +195,15 @@ size_count{id="n0"} 3
     }
 
     #[test]
+    fn series_are_valid_without_labels_of_the_server() {
+        let mut text = String::new();
+        write(&mut text, &[], "", &METRICS, 1).unwrap();
+        for line in [r#"depth{at="a\"b"} 1"#, "dives_total 1", r#"size_bucket{le="+Inf"} 3"#, "size_count 3"] {
+            assert!(text.lines().any(|written| written == line), "{line}: {text}");
+        }
+    }
+
+    #[test]
     fn configured_labels_are_valid_and_unique() {
         for (configured, labels) in [
             ("zone:a,rack:b", r#",rack="b",zone="a""#),

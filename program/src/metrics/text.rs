@@ -1,13 +1,13 @@
 //! Writes metrics in Prometheus' text format.
 //!
-//! Each series goes straight through the exporter's text formatter. Its `PrometheusRecorder` is not used: that holds all
-//! series in memory, and accepts single observations but no counted buckets.
+//! The exporter writes the descriptions and escapes the labels. Its `PrometheusRecorder` is not used: that holds all
+//! series in memory, and accepts single observations but no counted buckets. Its `write_metric_line` is not used either,
+//! because it copies and escapes the server's labels for each line, which dominates the cost of a scrape.
 
-use std::fmt;
+use std::fmt::{self, Write};
 
-use metrics::{Key, Label};
-use metrics_exporter_prometheus::LabelSet;
-use metrics_exporter_prometheus::formatting::{write_help_line, write_metric_line, write_type_line};
+use metrics::Label;
+use metrics_exporter_prometheus::formatting::{write_help_line, write_type_line};
 
 use super::series::{Sink, Value};
 use super::{Descriptor, Kind, Output, labels};
@@ -19,7 +19,8 @@ const BOUND_LABEL: &str = "le";
 
 /// Passes the metrics that `collect` adds on to `out`, in chunks.
 pub(super) fn write(out: &mut dyn fmt::Write, collect: impl FnOnce(&mut Output<'_>) -> fmt::Result) -> fmt::Result {
-    let mut text = Text { out, buffer: String::new(), server: Vec::new(), common: Vec::new() };
+    let mut text =
+        Text { out, buffer: String::new(), server: Vec::new(), common: String::new(), labels: String::new() };
     collect(&mut Output::new(&mut text))?;
     text.out.write_str(&text.buffer)
 }
@@ -30,8 +31,10 @@ struct Text<'a> {
     buffer: String,
     /// The server's labels.
     server: Vec<Label>,
-    /// The server's labels, without those whose name the current metric uses itself.
-    common: Vec<Label>,
+    /// The text of the server's labels, without those whose name the current metric uses itself.
+    common: String,
+    /// The text of all labels of the current series.
+    labels: String,
 }
 
 impl Sink for Text<'_> {
@@ -48,25 +51,29 @@ impl Sink for Text<'_> {
         write_type_line(&mut self.buffer, metric.name, None, None, metric.kind.name());
         let is_used =
             |name: &str| metric.labels.contains(&name) || (metric.kind == Kind::Histogram && name == BOUND_LABEL);
-        self.common = self.server.iter().filter(|label| !is_used(label.key())).cloned().collect();
+        self.common.clear();
+        for label in self.server.iter().filter(|label| !is_used(label.key())) {
+            labels::append(&mut self.common, label.key(), label.value());
+        }
     }
 
     fn add(&mut self, metric: &Descriptor, labels: &[&str], value: Value) -> fmt::Result {
-        let own = metric.labels.iter().zip(labels).map(|(name, value)| labels::label(*name, value));
-        let key = Key::from_parts(metric.name, self.common.iter().cloned().chain(own).collect::<Vec<_>>());
-        let labels = LabelSet::from_key_and_global(&key, &Default::default());
-        let mut lines = Lines { name: metric.name, labels, buffer: &mut self.buffer };
+        self.labels.clone_from(&self.common);
+        for (name, value) in metric.labels.iter().zip(labels) {
+            labels::append(&mut self.labels, name, value);
+        }
+        let mut lines = Lines { name: metric.name, labels: &self.labels, buffer: &mut self.buffer };
         match value {
-            Value::Integer(value) => lines.sample(None, value),
-            Value::Float(value) => lines.sample(None, value),
+            Value::Integer(value) => lines.sample("", value)?,
+            Value::Float(value) => lines.sample("", value)?,
             Value::Histogram { bounds, counts, sum } => {
                 let mut total = 0;
                 for (bound, count) in bounds.into_iter().chain([f64::INFINITY]).zip(counts) {
                     total += count;
-                    lines.bucket(bound, total);
+                    lines.bucket(bound, total)?;
                 }
-                lines.sample(Some("sum"), sum);
-                lines.sample(Some("count"), total);
+                lines.sample("_sum", sum)?;
+                lines.sample("_count", total)?;
             }
         }
         if self.buffer.len() >= CHUNK_BYTES {
@@ -82,18 +89,23 @@ impl Sink for Text<'_> {
 /// Writes the lines of one series.
 struct Lines<'a> {
     name: &'static str,
-    labels: LabelSet,
+    labels: &'a str,
     buffer: &'a mut String,
 }
 
 impl Lines<'_> {
-    fn sample(&mut self, suffix: Option<&'static str>, value: impl fmt::Display) {
-        write_metric_line(self.buffer, self.name, suffix, &self.labels, None::<(_, &str)>, value, None);
+    fn sample(&mut self, suffix: &str, value: impl fmt::Display) -> fmt::Result {
+        let Lines { name, labels, buffer } = self;
+        match labels.is_empty() {
+            true => writeln!(buffer, "{name}{suffix} {value}"),
+            false => writeln!(buffer, "{name}{suffix}{{{labels}}} {value}"),
+        }
     }
 
-    fn bucket(&mut self, bound: f64, count: u64) {
-        let bound = Some((BOUND_LABEL, Bound(bound)));
-        write_metric_line(self.buffer, self.name, Some("bucket"), &self.labels, bound, count, None);
+    fn bucket(&mut self, bound: f64, count: u64) -> fmt::Result {
+        let Lines { name, labels, buffer } = self;
+        let separator = if labels.is_empty() { "" } else { "," };
+        writeln!(buffer, "{name}_bucket{{{labels}{separator}{BOUND_LABEL}=\"{}\"}} {count}", Bound(bound))
     }
 }
 
