@@ -45,6 +45,8 @@ pub(crate) struct Sample {
     pub(crate) audit: Arc<Audit>,
     /// The most severe first.
     pub(crate) findings: Vec<Finding>,
+    /// Whether the audit is still running. The audit and the findings are empty until it ends.
+    pub(crate) is_auditing: bool,
     /// Whether the history may be too short for rates.
     pub(crate) is_measuring: bool,
     history: Arc<Mutex<History>>,
@@ -69,7 +71,7 @@ struct Sampler {
     wake: Notify,
     viewed: Mutex<Instant>,
     /// Samples from before the last action are out of date.
-    changed: Mutex<Instant>,
+    changed: watch::Sender<Instant>,
 }
 
 impl Samplers {
@@ -78,7 +80,7 @@ impl Samplers {
         *sampler.viewed.lock() = now;
         let mut latest = sampler.latest.subscribe();
         let previous = latest.borrow().clone();
-        let is_valid = |sample: &Sample| sample.started >= *sampler.changed.lock();
+        let is_valid = |sample: &Sample| sample.started >= *sampler.changed.borrow();
         let is_current = |sample: &Sample| {
             let is_quick_click = activity == Activity::User && sample.interval == MIN_INTERVAL;
             let max_age = if is_quick_click { MAX_AGE_FOR_CLICK } else { 2 * sample.interval };
@@ -104,7 +106,7 @@ impl Samplers {
 
     /// Makes the next page of every account wait for a new sample.
     pub(crate) fn invalidate(&self) {
-        self.0.lock().iter().for_each(|(sampler, _)| *sampler.changed.lock() = Instant::now());
+        self.0.lock().iter().for_each(|(sampler, _)| _ = sampler.changed.send_replace(Instant::now()));
     }
 
     fn sampler(&self, account: &Arc<Account>) -> Arc<Sampler> {
@@ -112,7 +114,8 @@ impl Samplers {
         samplers.retain(|(sampler, task)| !task.is_finished() && sampler.account.strong_count() > 0);
         let position = samplers.iter().position(|(sampler, _)| sampler.account.ptr_eq(&account));
         let (sampler, task) = position.and_then(|position| samplers.remove(position)).unwrap_or_else(|| {
-            let [viewed, changed] = [Instant::now(); 2].map(Mutex::new);
+            let viewed = Mutex::new(Instant::now());
+            let changed = watch::Sender::new(Instant::now());
             let latest = watch::Sender::new(None);
             let sampler = Arc::new(Sampler { account, latest, wake: Notify::new(), viewed, changed });
             (
@@ -137,25 +140,45 @@ impl Sampler {
             let snapshot = admin.snapshot(&Scope::Cluster, previous.as_deref()).await;
             drop(previous);
             let snapshot = history.lock().record(snapshot);
-            let (interval, changed) = (interval(&snapshot), *self.changed.lock());
-            let is_current =
-                |at: Instant| interval > MIN_INTERVAL && at >= changed && at.elapsed() < interval * INTERVALS_PER_AUDIT;
-            let (audited, audit) = match last_audit.take().filter(|(at, _)| is_current(*at)) {
-                Some(last) => last,
-                None => (started, Arc::new(admin.audit(&snapshot, &Scope::Cluster).await)),
+            let interval = interval(&snapshot);
+            let publish = |audit: Option<&Arc<Audit>>| {
+                let findings = audit.map(|audit| diagnose_audited(&snapshot, audit, &Thresholds::default()));
+                self.latest.send_replace(Some(Arc::new(Sample {
+                    snapshot: snapshot.clone(),
+                    audit: audit.cloned().unwrap_or_default(),
+                    findings: findings.unwrap_or_default(),
+                    is_auditing: audit.is_none(),
+                    is_measuring: started < began + MIN_INTERVAL,
+                    history: history.clone(),
+                    started,
+                    interval,
+                })));
             };
-            last_audit = Some((audited, audit.clone()));
+            let is_large = interval > MIN_INTERVAL;
+            last_audit.take_if(|(audited, _)| !is_large || *audited < *self.changed.borrow());
+            if is_large {
+                // An audit asks for the route of each topic, which takes longer than a page may wait.
+                publish(last_audit.as_ref().map(|(_, audit)| audit));
+            }
+            if last_audit.as_ref().is_none_or(|(audited, _)| audited.elapsed() >= interval * INTERVALS_PER_AUDIT) {
+                let audit = tokio::select! {
+                    audit = admin.audit(&snapshot, &Scope::Cluster) => Arc::new(audit),
+                    () = self.action_after(started), if is_large => continue,
+                };
+                publish(Some(&audit));
+                last_audit = Some((started, audit));
+            }
             drop(admin);
-            let findings = diagnose_audited(&snapshot, &audit, &Thresholds::default());
             // Credentials that are no longer valid must not fill the brokers' audit logs, so then only pages ask.
             let is_denied = !snapshot.complete && snapshot.gaps.iter().any(|gap| gap.denied);
-            let is_measuring = started < began + MIN_INTERVAL;
-            let sample =
-                Sample { snapshot, audit, findings, is_measuring, history: history.clone(), started, interval };
-            self.latest.send_replace(Some(Arc::new(sample)));
             let _ = timeout(if is_denied { IDLE_TIMEOUT } else { interval }, self.wake.notified()).await;
         }
         self.latest.send_replace(None);
+    }
+
+    /// Waits for an action that makes a sample of this time out of date.
+    async fn action_after(&self, time: Instant) {
+        let _ = self.changed.subscribe().wait_for(|changed| *changed > time).await;
     }
 }
 

@@ -9,6 +9,7 @@ mod dead_letters;
 mod embedded;
 mod findings;
 mod http;
+mod large_cluster;
 pub(crate) mod old_servers;
 mod pages;
 mod permissions;

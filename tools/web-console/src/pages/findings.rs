@@ -7,6 +7,7 @@ use admin::text::shell_quote;
 use maud::{Markup, html};
 
 use crate::request::Request;
+use crate::sampler::Sample;
 use crate::ui::{self, Icon, Tone, Url, format};
 
 const MAX_LINKS_PER_FOLD: usize = 10;
@@ -16,6 +17,15 @@ pub(super) fn tone(finding: &Finding) -> Tone {
         Severity::Info => Tone::Info,
         Severity::Warning => Tone::Warning,
         Severity::Critical => Tone::Critical,
+    }
+}
+
+/// Says that the problems are not known yet. Each page that shows problems begins with this.
+pub(super) fn pending(sample: &Sample) -> Markup {
+    html! {
+        @if sample.is_auditing {
+            (ui::notice(Tone::Info, "The console is still checking the cluster, so this page shows no problems yet."))
+        }
     }
 }
 

@@ -58,7 +58,7 @@ async fn groups(request: &Request) -> Result<Response, Failure> {
     let cause = |group: &GroupState| main_causes.get(group.name.as_str()).copied();
     let diagnosis = |group: &&GroupState| {
         html! {
-            (status(group, cause(group)))
+            (status(&sample, group, cause(group)))
             @if let Some(finding) = cause(group) { p.summary.optional { (finding.summary) } }
         }
     };
@@ -94,7 +94,7 @@ async fn groups(request: &Request) -> Result<Response, Failure> {
         .sorted_by("Lag time")
         .empty(no_groups(&sample.snapshot))
         .render(request);
-    let body = html! { (incomplete(&sample.snapshot)) (table) };
+    let body = html! { (incomplete(&sample.snapshot)) (findings::pending(&sample)) (table) };
     let subtitle = "Lag time is the age of a group's oldest unconsumed message.";
     let create = html! { @if may_create { a.button.primary href="/groups/create" { "Create group" } } };
     Ok(Page::new("Consumer groups", body).subtitle(subtitle).actions(create).live().into())
@@ -121,9 +121,10 @@ pub(super) fn unreported(snapshot: &Snapshot) -> String {
 }
 
 /// The main cause of a group's lag, or that it has none.
-fn status(group: &GroupState, cause: Option<&Finding>) -> Markup {
+fn status(sample: &Sample, group: &GroupState, cause: Option<&Finding>) -> Markup {
     match cause {
         Some(finding) => findings::badge(finding),
+        None if sample.is_auditing => ui::unknown(),
         None if group.mode == Mode::Broadcast => ui::badge(Tone::Neutral, "Broadcasting"),
         None if group.lag.exact().is_none() => ui::unknown(),
         None if group.members.as_ref().is_some_and(Vec::is_empty) => ui::badge(Tone::Neutral, "Offline"),

@@ -37,7 +37,8 @@ async fn overview(request: &Request) -> Result<Response, Failure> {
     let is_new = has_all && topics == 0 && !snapshot.restricted && request.may(Operation::Send(TEST_TOPIC)).await;
     let [input, output] = [Series::ClusterInput, Series::ClusterOutput].map(|series| sample.series(series));
     let body = html! {
-        (problem_list(&sample.findings))
+        (findings::pending(&sample))
+        @if !sample.is_auditing { (problem_list(&sample.findings)) }
         @if is_new { (first_steps(request)) }
         (tiles(&sample))
         div.columns {
@@ -148,7 +149,8 @@ async fn problems(request: &Request) -> Result<Response, Failure> {
         .column(Column::text("Summary", |(_, finding): &(String, &Finding)| finding.summary.clone()))
         .empty(ui::empty(Icon::CHECK, "No problems", ""))
         .render(request);
-    Ok(Page::new("Problems", table).parent("Overview", Url::new("/")).live().into())
+    let body = if sample.is_auditing { findings::pending(&sample) } else { table };
+    Ok(Page::new("Problems", body).parent("Overview", Url::new("/")).live().into())
 }
 
 async fn send_test_message(request: &Request) -> Result<Done, Failure> {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use admin::audit::Disagreement;
 use maud::{Markup, html};
 
+use crate::pages::findings;
 use crate::request::Request;
 use crate::response::{Failure, Response};
 use crate::sampler::Sample;
@@ -56,5 +57,6 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         }
         (table.render(request))
     };
+    let body = if sample.is_auditing { findings::pending(&sample) } else { body };
     Ok(Page::new("Differences between brokers", body).parent("Brokers", Url::new("/brokers")).live().into())
 }

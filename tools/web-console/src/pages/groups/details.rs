@@ -42,6 +42,7 @@ pub(super) async fn group(request: &Request) -> Result<Response, Failure> {
     let [input, output] = [Series::GroupInput(name), Series::GroupOutput(name)].map(|series| sample.series(series));
     let body = html! {
         (incomplete(&sample.snapshot))
+        (findings::pending(&sample))
         @for finding in &own {
             (findings::explain(request, finding, blocking_messages(name, &finding.blocking_messages, &permissions)))
         }
@@ -55,7 +56,7 @@ pub(super) async fn group(request: &Request) -> Result<Response, Failure> {
     };
     let delete = html! { (form::hidden("name", name)) button.button type="submit" { "Delete group…" } };
     let page = Page::new(name, body).parent("Consumer groups", Url::new("/groups"));
-    let page = page.badges(status(group, own.first().copied())).subtitle(subtitle(group));
+    let page = page.badges(status(&sample, group, own.first().copied())).subtitle(subtitle(group));
     let page = page.actions(html! {
         @if permissions.allows(Operation::DeleteGroup(name)) { (form::post(request, "/group/delete", delete)) }
     });
