@@ -7,7 +7,7 @@ use remoting::body::route::QueueData;
 use remoting::body::topic::{FLAG_UNIT, FLAG_UNIT_SUB, PERM_READ, PERM_WRITE};
 use remoting::body::topic_list::TopicList;
 
-use super::topics::Topic;
+use super::topics::{BrokerQueues, Topic};
 use super::{Listener, Refused, Routes};
 
 impl Routes {
@@ -28,8 +28,8 @@ impl Routes {
     pub(crate) fn delete_topic(&self, topic: &str) {
         let mut members = self.writer.lock();
         let Some(entry) = self.topics.remove(topic) else { return };
-        for queue in &entry.queues {
-            members.remove(&queue.broker_name, topic);
+        for (broker, _) in entry.queues() {
+            members.remove(&broker, topic);
         }
         self.remove_mapping(&mut members, topic);
         self.live.forget_all(None);
@@ -65,13 +65,13 @@ impl Routes {
                 tracing::warn!(topic, broker = queue.broker_name, "topic not registered: the broker is unknown");
                 break;
             }
-            let broker = queue.broker_name.clone();
-            if self.lacks_room(&members, &broker, topic) {
+            let broker = queue.broker_name.as_str();
+            if self.lacks_room(&members, broker, topic) {
                 tracing::warn!(topic, broker, "topic not registered: the name server has no room for more topics");
                 return Err(Refused::Topics(1));
             }
-            let name = self.topics.put_queue(topic, queue);
-            members.add(&broker, name);
+            let name = self.topics.put_queues(topic, &broker.into(), BrokerQueues::from(&queue));
+            members.add(broker, name);
         }
         self.live.forget_all(None);
         Ok(())
@@ -93,7 +93,7 @@ impl Routes {
         let brokers = self.brokers.load();
         let empty = BTreeSet::new();
         let names = brokers.clusters.get(cluster).unwrap_or(&empty);
-        self.list(|topic| topic.queues.iter().any(|queue| names.contains(&queue.broker_name)))
+        self.list(|topic| topic.has_broker(|broker| names.contains(broker)))
     }
 
     /// Returns the names of clusters and brokers, because a broker has a topic with each of these names, and
@@ -110,17 +110,17 @@ impl Routes {
 
     /// Topics of a unit.
     pub(crate) fn unit_topics(&self) -> TopicList {
-        self.list(|topic| flags(topic) & FLAG_UNIT != 0)
+        self.list(|topic| topic.flags() & FLAG_UNIT != 0)
     }
 
     /// Topics that consumers of a unit read.
     pub(crate) fn unit_sub_topics(&self) -> TopicList {
-        self.list(|topic| flags(topic) & FLAG_UNIT_SUB != 0)
+        self.list(|topic| topic.flags() & FLAG_UNIT_SUB != 0)
     }
 
     /// Topics of no unit that consumers of a unit read.
     pub(crate) fn unit_sub_ununit_topics(&self) -> TopicList {
-        self.list(|topic| flags(topic) & (FLAG_UNIT | FLAG_UNIT_SUB) == FLAG_UNIT_SUB)
+        self.list(|topic| topic.flags() & (FLAG_UNIT | FLAG_UNIT_SUB) == FLAG_UNIT_SUB)
     }
 
     /// Returns the members of a broker name; the list is empty if the name is unknown.
@@ -137,13 +137,7 @@ impl Routes {
     /// Lists the wanted topics that have a route.
     fn list(&self, is_wanted: impl Fn(&Topic) -> bool) -> TopicList {
         let brokers = self.brokers.load();
-        let has_route =
-            |topic: &Topic| topic.queues.iter().any(|queue| brokers.by_name.contains_key(&queue.broker_name));
+        let has_route = |topic: &Topic| topic.has_broker(|broker| brokers.by_name.contains_key(broker));
         TopicList { broker_addr: None, topic_list: self.topics.names(|topic| has_route(topic) && is_wanted(topic)) }
     }
-}
-
-/// Returns the flags that the topic has on its first broker.
-fn flags(topic: &Topic) -> i32 {
-    topic.queues.first().map_or(0, |queue| queue.topic_sys_flag)
 }

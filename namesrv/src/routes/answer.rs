@@ -1,6 +1,5 @@
 //! The route of a topic: built from the tables, encoded and cached.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -10,7 +9,7 @@ use remoting::body::route::{BrokerData, TopicRouteData};
 use remoting::body::topic::PERM_WRITE;
 
 use super::brokers::{Instance, MASTER_ID};
-use super::topics::{AnswerKey, Answers, Topic};
+use super::topics::{AnswerKey, Topic};
 use super::{Listener, Routes};
 use crate::kv::ORDER_TOPIC_CONFIG;
 
@@ -42,16 +41,7 @@ impl Routes {
             acting_master: rules.acting_master,
             order: rules.order,
         };
-        let cached = entry.answers.load();
-        let answers = match &*cached {
-            Some(answers) if answers.key == key => answers.clone(),
-            _ => {
-                let answers = Arc::new(Answers::new(key, Arc::clone(&self.cached)));
-                entry.answers.store(Some(answers.clone()));
-                answers
-            }
-        };
-        answers.get(standard, || self.encode(&entry, topic, rules, standard))
+        entry.answers(key, &self.cached).get(standard, || self.encode(&entry, topic, rules, standard))
     }
 
     /// Returns the route of a topic for the clients of a listener; `None` if there is none.
@@ -68,7 +58,7 @@ impl Routes {
     /// Returns whether the topic's route lacks the master of a group that elects one. Such a group has an epoch.
     pub(crate) fn lacks_elected_master(&self, topic: &str, listener: Listener<'_>) -> bool {
         let brokers = self.brokers.load();
-        let has_topic = |name: &&String| self.topics.find(topic).is_some_and(|entry| entry.queue(name).is_some());
+        let has_topic = |name: &&String| self.topics.queues_on(topic, name).is_some();
         brokers.masterless().iter().filter(has_topic).filter_map(|name| brokers.by_name.get(name)).any(|group| {
             let mut members =
                 group.addrs.values().filter_map(|addr| self.live.find(&Instance::new(&group.cluster, addr)));
@@ -91,20 +81,22 @@ impl Routes {
         listener: Listener<'_>,
     ) -> Option<TopicRouteData> {
         let shows_groups = master == MasterAddress::OfGroup && !topic.starts_with(SYNC_MEMBER_PREFIX);
+        // The queues are read first, because a returning master is published before they become writable.
+        let all_queues = entry.queues();
         let brokers = self.brokers.load();
         let mut route = TopicRouteData::default();
-        for queue in &entry.queues {
-            let Some(broker) = brokers.by_name.get(&queue.broker_name) else { continue };
+        for (name, queues) in all_queues {
+            let Some(broker) = brokers.by_name.get(&*name) else { continue };
             for addr in broker.addrs.values() {
                 if let Some(filters) = brokers.filters.get(&Instance::new(&broker.cluster, addr)) {
                     route.filter_server_table.insert(addr.clone(), filters.clone());
                 }
             }
-            let mut data = brokers.broker_data(&queue.broker_name, broker, listener);
+            let mut data = brokers.broker_data(&name, broker, listener);
             if let Some(address) = brokers.group_address(broker, listener).filter(|_| shows_groups) {
                 data.broker_addrs.insert(MASTER_ID, address.to_owned());
             }
-            route.queue_datas.push(queue.clone());
+            route.queue_datas.push(queues.data(&name));
             route.broker_datas.push(data);
         }
         if route.broker_datas.is_empty() {

@@ -1,7 +1,7 @@
 //! The registered brokers: names, addresses, clusters, filter servers.
 //!
-//! Readers use one immutable snapshot. A writer copies it (the brokers themselves are shared), changes the copy
-//! and publishes it. This is cheap enough because brokers rarely change.
+//! Readers use one immutable snapshot. A writer changes a copy and publishes it. The copy shares each table that the writer
+//! leaves unchanged, so a registration that only brings topics copies none.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
@@ -67,13 +67,13 @@ impl Broker {
 /// A snapshot of all brokers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Brokers {
-    pub by_name: BTreeMap<String, Arc<Broker>>,
+    pub by_name: Arc<BTreeMap<String, Arc<Broker>>>,
     /// Broker names by cluster.
-    pub clusters: BTreeMap<String, BTreeSet<String>>,
+    pub clusters: Arc<BTreeMap<String, BTreeSet<String>>>,
     /// Filter servers of the instances that have some.
     pub filters: HashMap<Instance, Vec<String>>,
     /// Only the instances that have such addresses are listed.
-    pub(super) extra_addresses: HashMap<Instance, Arc<ExtraAddresses>>,
+    pub(super) extra_addresses: Arc<HashMap<Instance, Arc<ExtraAddresses>>>,
     /// The cached answer to GET_BROKER_CLUSTER_INFO.
     cluster_info: OnceLock<Bytes>,
     masterless: OnceLock<Vec<String>>,
@@ -103,7 +103,38 @@ impl Brokers {
 
     /// Returns the broker of that name for a change.
     pub(crate) fn broker_mut(&mut self, name: &str) -> Option<&mut Broker> {
-        self.by_name.get_mut(name).map(Arc::make_mut)
+        Arc::make_mut(&mut self.by_name).get_mut(name).map(Arc::make_mut)
+    }
+
+    /// Returns whether a cluster lists a broker name.
+    pub(super) fn is_in_cluster(&self, name: &str, cluster: &str) -> bool {
+        self.clusters.get(cluster).is_some_and(|names| names.contains(name))
+    }
+
+    /// Sets the broker of a name, and lists the name in a cluster.
+    pub(super) fn put(&mut self, name: &str, cluster: &str, broker: Broker) {
+        if self.by_name.get(name).is_none_or(|known| **known != broker) {
+            Arc::make_mut(&mut self.by_name).insert(name.to_owned(), Arc::new(broker));
+        }
+        if !self.is_in_cluster(name, cluster) {
+            Arc::make_mut(&mut self.clusters).entry(cluster.to_owned()).or_default().insert(name.to_owned());
+        }
+    }
+
+    /// Removes a broker name.
+    pub(super) fn remove(&mut self, name: &str) {
+        Arc::make_mut(&mut self.by_name).remove(name);
+        // A broker may have changed its cluster.
+        Arc::make_mut(&mut self.clusters).retain(|_, names| {
+            names.remove(name);
+            !names.is_empty()
+        });
+    }
+
+    /// Removes the filter servers and the extra addresses of an instance.
+    pub(super) fn forget_instance(&mut self, instance: &Instance) {
+        self.filters.remove(instance);
+        Arc::make_mut(&mut self.extra_addresses).remove(instance);
     }
 
     /// Returns the answer to GET_BROKER_CLUSTER_INFO for the clients of a listener. Only the one for `listenPort` is
@@ -116,7 +147,7 @@ impl Brokers {
             return Ok(bytes.clone());
         }
         let groups = self.by_name.iter().map(|(name, it)| (name.clone(), self.broker_data(name, it, listener)));
-        let info = ClusterInfo { broker_addr_table: groups.collect(), cluster_addr_table: self.clusters.clone() };
+        let info = ClusterInfo { broker_addr_table: groups.collect(), cluster_addr_table: (*self.clusters).clone() };
         let bytes = Bytes::from(fastjson::to_vec(&info)?);
         Ok(if listener.is_some() { bytes } else { self.cluster_info.get_or_init(|| bytes).clone() })
     }

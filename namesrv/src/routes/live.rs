@@ -7,7 +7,7 @@
 //! stores the time and then checks the mark. So if both happen at once, at least one sees the other, and an
 //! instance that was told it is registered is not removed for silence.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -190,12 +190,14 @@ impl LiveBroker {
 /// All live instances.
 pub(crate) struct LiveTable {
     table: RwLock<HashMap<Instance, Arc<LiveBroker>>>,
+    /// The open connections on which an instance has registered. Each client's disconnect is looked up here.
+    links: RwLock<HashSet<u64>>,
     start: Instant,
 }
 
 impl Default for LiveTable {
     fn default() -> Self {
-        LiveTable { table: RwLock::default(), start: Instant::now() }
+        LiveTable { table: RwLock::default(), links: RwLock::default(), start: Instant::now() }
     }
 }
 
@@ -224,6 +226,7 @@ impl LiveTable {
         timeout_millis: i64,
         link: Link,
     ) -> (Arc<LiveBroker>, Option<Arc<LiveBroker>>) {
+        self.links.write().insert(link.id());
         let entry = Arc::new(LiveBroker {
             version,
             ha_addr: ha_addr.to_owned(),
@@ -235,6 +238,16 @@ impl LiveTable {
         });
         let former = self.table.write().insert(instance, entry.clone());
         (entry, former)
+    }
+
+    /// Returns whether an instance has registered on a connection that is not forgotten.
+    pub(super) fn has_link(&self, link: u64) -> bool {
+        self.links.read().contains(&link)
+    }
+
+    /// Forgets a closed connection.
+    pub(super) fn forget_link(&self, link: u64) {
+        self.links.write().remove(&link);
     }
 
     /// Stores the time of a sign of life. Returns false if the entry is being removed.

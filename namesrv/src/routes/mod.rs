@@ -1,9 +1,9 @@
 //! The name server's tables: the registrations of the brokers, and the routes built from them.
 //!
-//! One mutex serializes writers: registrations with changes, unregistrations and admin requests. They publish
-//! immutable values. Readers take no lock that a writer holds for longer than one map insertion:
+//! One mutex serializes writers: registrations with changes, unregistrations and admin requests. Readers take no
+//! lock that a writer holds for longer than one map insertion:
 //! * [`brokers`]: one snapshot behind an `ArcSwap`,
-//! * [`topics`]: a sharded map of immutable entries with their encoded answers,
+//! * [`topics`]: a sharded map of entries with their encoded answers,
 //! * [`live`]: the time of each instance's last sign of life.
 //!
 //! The topic's entry caches answers together with the `epoch`, which counts changes of everything outside the
@@ -51,7 +51,7 @@ use crate::kv::KvStore;
 use brokers::Brokers;
 use live::LiveTable;
 use members::Members;
-use topics::{Cached, Topics};
+use topics::{Cached, Removed, Topics};
 
 /// The queue mapping of one static topic by broker name.
 type Mapping = BTreeMap<String, TopicQueueMappingInfo>;
@@ -131,15 +131,12 @@ impl Routes {
         self.writer.is_locked()
     }
 
-    /// Removes a topic of a broker, and the topic's mapping with the last one. Returns false if the broker did not have
-    /// it.
-    fn remove_queue(&self, members: &mut Members, broker: &str, topic: &str) -> bool {
+    /// Removes a topic of a broker, and the topic's mapping with the last one.
+    fn remove_queue(&self, members: &mut Members, broker: &str, topic: &str) {
         members.remove(broker, topic);
-        let is_removed = self.topics.remove_queue(topic, broker).is_some();
-        if is_removed && self.topics.find(topic).is_none() {
+        if self.topics.remove_queues(topic, broker) == Some(Removed::Topic) {
             self.remove_mapping(members, topic);
         }
-        is_removed
     }
 
     fn remove_mapping(&self, members: &mut Members, topic: &str) {

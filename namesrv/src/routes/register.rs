@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use remoting::body::data_version::DataVersion;
 use remoting::body::register::RegisterBrokerBody;
-use remoting::body::route::QueueData;
 use remoting::body::topic::{PERM_WRITE, TopicConfig};
 use thiserror::Error;
 
 use super::brokers::{Broker, Brokers, Instance, MASTER_ID};
 use super::live::{Claim, DEFAULT_TIMEOUT_MILLIS, Fingerprint, Link, LiveBroker};
 use super::members::{Members, mapping_bytes, topic_bytes};
+use super::topics::BrokerQueues;
 use super::{ExtraAddresses, MinIdChange, Routes};
 
 /// The header of a registration.
@@ -120,7 +120,7 @@ impl Routes {
         let known = (ids.next(), ids.next()) == (Some(registration.id), None)
             && broker.acting_master == registration.acting_master.unwrap_or(false)
             && broker.zone.as_deref() == registration.zone
-            && brokers.clusters.get(registration.cluster).is_some_and(|names| names.contains(registration.name));
+            && brokers.is_in_cluster(registration.name, registration.cluster);
         if !known {
             return None;
         }
@@ -161,19 +161,15 @@ impl Routes {
             tracing::warn!(broker, addr, "registration refused: there are as many brokers as this name server takes");
             return Err(Refused::Brokers(self.limits.brokers));
         }
-        brokers.clusters.entry(registration.cluster.to_owned()).or_default().insert(registration.name.to_owned());
-        let mut first = !brokers.by_name.contains_key(registration.name);
-        let broker = Arc::make_mut(
-            brokers
-                .by_name
-                .entry(registration.name.to_owned())
-                .or_insert_with(|| Arc::new(Broker { cluster: registration.cluster.to_owned(), ..Broker::default() })),
-        );
+        let known = brokers.by_name.get(registration.name).map(|broker| Broker::clone(broker));
+        let mut first = known.is_none();
+        let mut broker =
+            known.unwrap_or_else(|| Broker { cluster: registration.cluster.to_owned(), ..Broker::default() });
         broker.acting_master = registration.acting_master.unwrap_or(false);
         broker.zone = registration.zone.map(str::to_owned);
         let new_least = broker.min_id().is_some_and(|least| registration.id < least);
 
-        self.note_conflict(registration, wrapper.data_version.state_version, broker);
+        self.note_conflict(registration, wrapper.data_version.state_version, &broker);
         // An instance that changes its role keeps its address; its old broker id is removed.
         broker.addrs.retain(|id, addr| addr != registration.addr || *id == registration.id);
         let holder = broker.addrs.get(&registration.id);
@@ -189,6 +185,7 @@ impl Routes {
                 );
                 self.live.remove(&instance);
                 self.note_ignored(registration, holder);
+                brokers.put(registration.name, registration.cluster, broker);
                 self.publish(brokers);
                 return Ok(Registered::default());
             }
@@ -205,9 +202,10 @@ impl Routes {
         }
         let former_addr = broker.addrs.insert(registration.id, registration.addr.to_owned());
         first |= former_addr.is_none_or(|addr| addr.is_empty());
-        let brings_topics = registration.brings_topics(broker);
+        let brings_topics = registration.brings_topics(&broker);
         let read_only = registration.id != MASTER_ID && broker.acting_master;
         let addrs = broker.addrs.clone();
+        brokers.put(registration.name, registration.cluster, broker);
         if let Some(filters) = body.filter_server_list.clone() {
             if filters.is_empty() {
                 brokers.filters.remove(&instance);
@@ -215,8 +213,11 @@ impl Routes {
                 brokers.filters.insert(instance.clone(), filters);
             }
         }
-        brokers.extra_addresses.retain(|other, _| *other != instance && self.live.find(other).is_some());
-        brokers.extra_addresses.extend(extra.non_empty().map(|extra| (instance.clone(), Arc::new(extra.clone()))));
+        if !self.has_addresses(registration, extra) {
+            let addresses = Arc::make_mut(&mut brokers.extra_addresses);
+            addresses.retain(|other, _| *other != instance && self.live.find(other).is_some());
+            addresses.extend(extra.non_empty().map(|extra| (instance.clone(), Arc::new(extra.clone()))));
+        }
         if registration.acting_master == Some(true) && members.of(registration.name).next().is_some() {
             // A writable topic has no acting master, so its route needs the address of the real one first.
             self.publish(brokers.edit());
@@ -229,12 +230,13 @@ impl Routes {
                 let names = wrapper.topic_config_table.values().map(|config| config.topic_name.as_str());
                 moved |= self.drop_missing(&mut members, registration.name, &names.collect());
             }
+            let name = Arc::from(registration.name);
             for config in wrapper.topic_config_table.values() {
                 if self.lacks_room(&members, registration.name, &config.topic_name) {
                     left_out += 1;
                     continue;
                 }
-                moved |= self.put_topic(&mut members, registration.name, config, read_only, first || changed);
+                moved |= self.put_topic(&mut members, &name, config, read_only, first || changed);
             }
             if first || changed || moved {
                 left_out += self.put_mappings(&mut members, &body);
@@ -284,7 +286,7 @@ impl Routes {
 
     /// Whether a registration needs a place and there is none.
     fn is_full(&self, brokers: &Brokers, registration: &Registration<'_>) -> bool {
-        let in_cluster = brokers.clusters.get(registration.cluster).is_some_and(|all| all.contains(registration.name));
+        let in_cluster = brokers.is_in_cluster(registration.name, registration.cluster);
         let broker = brokers.by_name.get(registration.name).filter(|_| in_cluster);
         let is_known = broker.is_some_and(|broker| broker.addrs.values().any(|addr| addr == registration.addr));
         if is_known && self.live.find(&registration.instance()).is_some() {
@@ -298,8 +300,7 @@ impl Routes {
 
     /// Whether the broker does not have this topic, and there is no room for it.
     pub(super) fn lacks_room(&self, members: &Members, broker: &str, topic: &str) -> bool {
-        !members.has_room(topic_bytes(broker, topic))
-            && self.topics.find(topic).is_none_or(|known| known.queue(broker).is_none())
+        !members.has_room(topic_bytes(broker, topic)) && self.topics.queues_on(topic, broker).is_none()
     }
 
     /// Builds the answer to a registration.
@@ -317,30 +318,22 @@ impl Routes {
     fn put_topic(
         &self,
         members: &mut Members,
-        broker: &str,
+        broker: &Arc<str>,
         config: &TopicConfig,
         read_only: bool,
         overwrite: bool,
     ) -> bool {
-        let known = self.topics.find(&config.topic_name);
-        let known = known.as_deref().and_then(|topic| topic.queue(broker));
-        if known.is_some() && !overwrite {
-            return false;
-        }
-        let queue = QueueData {
-            broker_name: broker.to_owned(),
+        let queues = BrokerQueues {
             perm: if read_only { config.perm & !PERM_WRITE } else { config.perm },
             read_queue_nums: config.read_queue_nums,
-            topic_sys_flag: config.topic_sys_flag,
             write_queue_nums: config.write_queue_nums,
+            topic_sys_flag: config.topic_sys_flag,
         };
-        if known == Some(&queue) {
-            return false;
+        let known = self.topics.queues_on(&config.topic_name, broker);
+        if known.is_none_or(|known| overwrite && known != queues) {
+            members.add(broker, self.topics.put_queues(&config.topic_name, broker, queues));
         }
-        let new = known.is_none();
-        let topic = self.topics.put_queue(&config.topic_name, queue);
-        members.add(broker, topic);
-        new
+        known.is_none()
     }
 
     /// Removes the broker's topics that are not in `names`. Returns true if any was removed.

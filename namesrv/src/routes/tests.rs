@@ -1,6 +1,7 @@
 //! Tests the tables without sockets.
 
 mod limits;
+mod model;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,8 +1,10 @@
-//! The queues of every topic: an immutable entry each, in a sharded map.
+//! The queues of every topic, in a sharded map.
 //!
-//! A reader shares a shard's lock for one look-up. A writer that changes a topic replaces its entry under the
-//! shared lock as well; only adding or removing a topic takes the lock exclusively, for one operation on the
-//! map. An entry holds the encoded answers, so a change of the topic drops them.
+//! A change of one broker's queues is one operation on the topic's own map, so its cost does not depend on the number of
+//! brokers. Only adding or removing a topic takes a shard's lock exclusively.
+//!
+//! A topic holds its encoded answers. A writer changes the queues and then drops the answers, and a reader takes the
+//! answers before it reads the queues. So no answer outlives the queues from which it was encoded.
 
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
@@ -10,19 +12,42 @@ use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use remoting::body::route::QueueData;
 
 const SHARDS: usize = 64;
 
 /// A registered topic.
+#[derive(Default)]
 pub(crate) struct Topic {
-    /// The queues of each broker name, ascending by name; never empty.
-    pub queues: Vec<QueueData>,
+    /// The queues by broker name. The map is empty only while the topic is being removed.
+    queues: RwLock<HashMap<Arc<str>, BrokerQueues>>,
     /// The cached routes.
-    pub(super) answers: ArcSwapOption<Answers>,
+    answers: Mutex<Option<Arc<Answers>>>,
+}
+
+/// The queues of a topic on one broker name. The fields are those of [`QueueData`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct BrokerQueues {
+    pub perm: i32,
+    pub read_queue_nums: i32,
+    pub write_queue_nums: i32,
+    pub topic_sys_flag: i32,
+}
+
+impl From<&QueueData> for BrokerQueues {
+    fn from(data: &QueueData) -> BrokerQueues {
+        let QueueData { perm, read_queue_nums, write_queue_nums, topic_sys_flag, .. } = *data;
+        BrokerQueues { perm, read_queue_nums, write_queue_nums, topic_sys_flag }
+    }
+}
+
+impl BrokerQueues {
+    pub(super) fn data(self, broker: &str) -> QueueData {
+        let BrokerQueues { perm, read_queue_nums, write_queue_nums, topic_sys_flag } = self;
+        QueueData { broker_name: broker.to_owned(), perm, read_queue_nums, write_queue_nums, topic_sys_flag }
+    }
 }
 
 /// Everything outside the topic's entry that an answer depends on.
@@ -38,7 +63,7 @@ pub(super) struct AnswerKey {
 
 /// The answers to a route query, each encoded at the first query; `None` means no route.
 pub(super) struct Answers {
-    pub(super) key: AnswerKey,
+    key: AnswerKey,
     dialect: OnceLock<Option<Bytes>>,
     standard: OnceLock<Option<Bytes>>,
     cached: Arc<Cached>,
@@ -57,7 +82,7 @@ impl Cached {
 }
 
 impl Answers {
-    pub(super) fn new(key: AnswerKey, cached: Arc<Cached>) -> Answers {
+    fn new(key: AnswerKey, cached: Arc<Cached>) -> Answers {
         Answers { key, dialect: OnceLock::new(), standard: OnceLock::new(), cached }
     }
 
@@ -88,19 +113,48 @@ fn length(answer: &Option<Bytes>) -> u64 {
 }
 
 impl Topic {
-    fn new(queues: Vec<QueueData>) -> Topic {
-        Topic { queues, answers: ArcSwapOption::empty() }
+    /// Returns the queues of each broker name, ascending by name.
+    pub(super) fn queues(&self) -> Vec<(Arc<str>, BrokerQueues)> {
+        let mut all = Vec::from_iter(self.queues.read().iter().map(|(broker, queues)| (broker.clone(), *queues)));
+        all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        all
     }
 
-    /// The queues on one broker name.
-    pub(crate) fn queue(&self, broker: &str) -> Option<&QueueData> {
-        self.queues.iter().find(|queue| queue.broker_name == broker)
+    /// Returns whether one of the topic's broker names meets a condition.
+    pub(super) fn has_broker(&self, condition: impl Fn(&str) -> bool) -> bool {
+        self.queues.read().keys().any(|broker| condition(broker))
     }
+
+    /// Returns the flags that the topic has on its first broker.
+    pub(super) fn flags(&self) -> i32 {
+        self.queues.read().iter().min_by_key(|(broker, _)| *broker).map_or(0, |(_, queues)| queues.topic_sys_flag)
+    }
+
+    /// Returns the cached answers for a key, in place of those for another key.
+    pub(super) fn answers(&self, key: AnswerKey, cached: &Arc<Cached>) -> Arc<Answers> {
+        let mut answers = self.answers.lock();
+        answers.take_if(|answers| answers.key != key);
+        answers.get_or_insert_with(|| Arc::new(Answers::new(key, cached.clone()))).clone()
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut HashMap<Arc<str>, BrokerQueues>) -> T) -> T {
+        let result = change(&mut self.queues.write());
+        *self.answers.lock() = None;
+        result
+    }
+}
+
+/// What [`Topics::remove_queues`] has removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Removed {
+    /// Other brokers still have the topic.
+    Queues,
+    Topic,
 }
 
 /// All topics.
 pub struct Topics {
-    shards: Vec<RwLock<HashMap<Arc<str>, ArcSwap<Topic>>>>,
+    shards: Vec<RwLock<HashMap<Arc<str>, Arc<Topic>>>>,
     hasher: RandomState,
 }
 
@@ -111,54 +165,54 @@ impl Default for Topics {
 }
 
 impl Topics {
-    fn shard(&self, topic: &str) -> &RwLock<HashMap<Arc<str>, ArcSwap<Topic>>> {
+    fn shard(&self, topic: &str) -> &RwLock<HashMap<Arc<str>, Arc<Topic>>> {
         &self.shards[self.hasher.hash_one(topic) as usize % SHARDS]
     }
 
     /// The topic's entry.
     pub(crate) fn find(&self, topic: &str) -> Option<Arc<Topic>> {
-        self.shard(topic).read().get(topic).map(ArcSwap::load_full)
+        self.shard(topic).read().get(topic).cloned()
+    }
+
+    /// Returns the queues of a topic on one broker name.
+    pub(super) fn queues_on(&self, topic: &str, broker: &str) -> Option<BrokerQueues> {
+        self.shard(topic).read().get(topic)?.queues.read().get(broker).copied()
     }
 
     /// Sets the queues of one broker name; returns the topic's shared name. Writers are serialized by the caller.
-    pub(crate) fn put_queue(&self, topic: &str, queue: QueueData) -> Arc<str> {
+    pub(super) fn put_queues(&self, topic: &str, broker: &Arc<str>, queues: BrokerQueues) -> Arc<str> {
         let shard = self.shard(topic);
         if let Some((name, entry)) = shard.read().get_key_value(topic) {
-            let mut queues = entry.load().queues.clone();
-            match queues.binary_search_by(|known| known.broker_name.cmp(&queue.broker_name)) {
-                Ok(at) => queues[at] = queue,
-                Err(at) => queues.insert(at, queue),
-            }
-            entry.store(Arc::new(Topic::new(queues)));
+            entry.change(|all| all.insert(broker.clone(), queues));
             return name.clone();
         }
         let name: Arc<str> = topic.into();
-        shard.write().insert(name.clone(), ArcSwap::from_pointee(Topic::new(vec![queue])));
+        let entry = Topic { queues: RwLock::new([(broker.clone(), queues)].into()), ..Topic::default() };
+        shard.write().insert(name.clone(), Arc::new(entry));
         name
     }
 
-    /// Removes the queues of one broker name, and the topic if no queues remain.
-    pub(crate) fn remove_queue(&self, topic: &str, broker: &str) -> Option<QueueData> {
-        let shard = self.shard(topic);
-        let removed = {
-            let shard = shard.read();
-            let entry = shard.get(topic)?;
-            let mut queues = entry.load().queues.clone();
-            let at = queues.iter().position(|queue| queue.broker_name == broker)?;
-            let removed = queues.remove(at);
-            if !queues.is_empty() {
-                entry.store(Arc::new(Topic::new(queues)));
-                return Some(removed);
+    /// Removes the queues of one broker name, and the topic if no queues remain. Returns `None` if the broker did not have
+    /// the topic.
+    pub(super) fn remove_queues(&self, topic: &str, broker: &str) -> Option<Removed> {
+        let remaining = self.find(topic)?.change(|all| {
+            all.remove(broker)?;
+            // The memory limit counts only the entries.
+            if all.len() < all.capacity() / 4 {
+                all.shrink_to_fit();
             }
-            removed
-        };
-        shard.write().remove(topic);
-        Some(removed)
+            Some(all.len())
+        })?;
+        if remaining > 0 {
+            return Some(Removed::Queues);
+        }
+        self.remove(topic);
+        Some(Removed::Topic)
     }
 
     /// Removes a topic.
     pub(crate) fn remove(&self, topic: &str) -> Option<Arc<Topic>> {
-        self.shard(topic).write().remove(topic).map(ArcSwap::into_inner)
+        self.shard(topic).write().remove(topic)
     }
 
     /// The names of the topics for which `condition` holds, sorted.
@@ -166,7 +220,7 @@ impl Topics {
         let mut names = Vec::new();
         for shard in &self.shards {
             let shard = shard.read();
-            names.extend(shard.iter().filter(|(_, topic)| condition(&topic.load())).map(|(name, _)| name.to_string()));
+            names.extend(shard.iter().filter(|(_, topic)| condition(topic)).map(|(name, _)| name.to_string()));
         }
         names.sort_unstable();
         names

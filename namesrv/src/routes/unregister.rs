@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use remoting::body::topic::PERM_WRITE;
 
-use super::brokers::{Brokers, Instance, MASTER_ID};
+use super::brokers::{Instance, MASTER_ID};
+use super::topics::BrokerQueues;
 use super::{Members, MinIdChange, Routes};
 
 impl Routes {
@@ -23,6 +24,7 @@ impl Routes {
     /// Removes the instances that registered on a closed connection. An instance that has registered again on
     /// another connection stays.
     pub(crate) fn connection_closed(&self, link: u64, notify: bool) {
+        self.live.forget_link(link);
         for (instance, entry) in self.live.select(|entry| entry.link.id() == link) {
             let mut members = self.writer.lock();
             if self.live.remove_if(&instance, &entry, |_| true) {
@@ -36,9 +38,9 @@ impl Routes {
         }
     }
 
-    /// Whether any instance registered on this connection.
+    /// Whether any instance registered on this connection. [`Routes::connection_closed`] must follow when it closes.
     pub(crate) fn has_registered(&self, link: u64) -> bool {
-        !self.live.select(|entry| entry.link.id() == link).is_empty()
+        self.live.has_link(link)
     }
 
     /// Starts the time limits of all instances anew, because the process was suspended and could not listen.
@@ -70,7 +72,7 @@ impl Routes {
     fn remove_former_names(&self, notify: bool) {
         let mut members = self.writer.lock();
         let live: HashSet<String> = self.live.select(|_| true).into_iter().map(|(instance, _)| instance.addr).collect();
-        for (name, broker) in &self.brokers.load_full().by_name {
+        for (name, broker) in self.brokers.load_full().by_name.iter() {
             for (id, addr) in broker.addrs.iter().filter(|(_, addr)| !live.contains(*addr)) {
                 tracing::warn!(broker = name, id, addr, "broker removed: it no longer registers with this name");
                 self.leave(&mut members, &Instance::new(&broker.cluster, addr), name, *id, notify);
@@ -94,16 +96,14 @@ impl Routes {
 
     fn drop_filters(&self, instance: &Instance) {
         let mut brokers = self.brokers.load().edit();
-        brokers.filters.remove(instance);
-        brokers.extra_addresses.remove(instance);
+        brokers.forget_instance(instance);
         self.publish(brokers);
     }
 
     /// Removes an instance from its broker name, and removes the name with its last instance.
     fn leave(&self, members: &mut Members, instance: &Instance, name: &str, id: i64, notify: bool) {
         let mut brokers = self.brokers.load().edit();
-        brokers.filters.remove(instance);
-        brokers.extra_addresses.remove(instance);
+        brokers.forget_instance(instance);
         let Some(broker) = brokers.broker_mut(name) else {
             self.publish(brokers);
             return;
@@ -112,7 +112,7 @@ impl Routes {
         broker.addrs.retain(|_, addr| *addr != instance.addr);
         let (addrs, acting_master) = (broker.addrs.clone(), broker.acting_master);
         if addrs.is_empty() {
-            remove_name(&mut brokers, name);
+            brokers.remove(name);
             self.publish(brokers.edit());
             let topics: Vec<Arc<str>> = members.of(name).cloned().collect();
             for topic in &topics {
@@ -140,26 +140,12 @@ impl Routes {
 
     /// Changes the permission of every topic of a broker name; returns the number of topics.
     pub(super) fn set_perm(&self, members: &Members, name: &str, perm: impl Fn(i32) -> i32) -> usize {
-        let topics: Vec<Arc<str>> = members.of(name).cloned().collect();
-        for topic in &topics {
-            let Some(entry) = self.topics.find(topic) else { continue };
-            let Some(queue) = entry.queue(name) else { continue };
-            let changed = perm(queue.perm);
-            if changed != queue.perm {
-                let mut queue = queue.clone();
-                queue.perm = changed;
-                self.topics.put_queue(topic, queue);
+        let broker = Arc::from(name);
+        for topic in members.of(name) {
+            if let Some(queues) = self.topics.queues_on(topic, name).filter(|queues| perm(queues.perm) != queues.perm) {
+                self.topics.put_queues(topic, &broker, BrokerQueues { perm: perm(queues.perm), ..queues });
             }
         }
-        topics.len()
+        members.of(name).count()
     }
-}
-
-fn remove_name(brokers: &mut Brokers, name: &str) {
-    brokers.by_name.remove(name);
-    // A broker may have changed its cluster.
-    brokers.clusters.retain(|_, names| {
-        names.remove(name);
-        !names.is_empty()
-    });
 }
