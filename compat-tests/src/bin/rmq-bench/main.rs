@@ -56,7 +56,7 @@ enum Command {
     Report(report::Options),
     /// Measure a master that waits for its slave, and a slave that catches up, for FerroMQ and Java
     Replicate(replicate::Options),
-    /// Measure a topic with 16,384 queues, and 50,000 topics with 4 queues each
+    /// Measure a topic with 16,384 queues, 50,000 topics with 4 queues each, and a name server with 300 masters
     Scale(scale::Options),
     /// Measure CPU time, latency and disk writes with the official clients at a fixed rate. Needs root
     Steady(steady::Options),

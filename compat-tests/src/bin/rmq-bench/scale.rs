@@ -1,10 +1,11 @@
 //! Measures a broker with many queues: one topic with 16,384 queues, and 50,000 topics with 4 queues each. The
 //! results are the send and pull rates, compared with one topic with 4 queues, the time of a restart, and the
-//! open files, maps and memory. The tables of `costs`, `lite` and `lite_failover` follow.
+//! open files, maps and memory. The tables of `costs`, `lite`, `lite_failover` and `name_server` follow.
 
 mod costs;
 mod lite;
 mod lite_failover;
+mod name_server;
 mod rig;
 mod tier;
 
@@ -52,7 +53,7 @@ pub(crate) struct Options {
     #[structopt(long, default_value = "1000000")]
     lite_topics: usize,
     /// Print only these tables. `tier` runs only if it is named, and needs `cargo xtask test s3`
-    #[structopt(long, use_delimiter = true, possible_values = &["rates", "costs", "lite", "failover", "tier"])]
+    #[structopt(long, use_delimiter = true, possible_values = &["rates", "costs", "lite", "failover", "name-server", "tier"])]
     only: Vec<String>,
 }
 
@@ -92,6 +93,9 @@ pub(crate) fn run(options: &Options) -> Result<(), Error> {
     }
     if is_wanted("failover") && !options.java {
         lite_failover::run(options.lite_topics)?;
+    }
+    if is_wanted("name-server") {
+        name_server::run()?;
     }
     if options.only.iter().any(|only| only == "tier") {
         tier::run(options.rounds)?;

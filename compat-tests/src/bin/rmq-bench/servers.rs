@@ -16,7 +16,8 @@ pub(crate) const NAMESRV_JVM: [&str; 3] = ["-Xms1g", "-Xmx1g", NO_LOG];
 pub(crate) const BROKER_JVM: [&str; 3] = ["-Xms2g", "-Xmx2g", NO_LOG];
 /// Name and password of the user of [`Servers::start_with_users`].
 pub(crate) const USER: &str = "sender:a-password";
-const NO_LOG: &str = "-Drmq.logback.configurationFile=/dev/null";
+/// This JVM option turns the log off.
+pub(crate) const NO_LOG: &str = "-Drmq.logback.configurationFile=/dev/null";
 
 /// A running name server and broker. Dropping this kills both and removes the store.
 pub(crate) struct Servers {
