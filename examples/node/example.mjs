@@ -1,6 +1,13 @@
 // Sends a message over gRPC and receives it with a simple consumer.
 
+import { isIP } from 'node:net';
+import tls from 'node:tls';
 import { Producer, SimpleConsumer } from 'rocketmq-client-nodejs';
+
+// gRPC passes an IP address as the TLS server name, which Node.js rejects. The certificate is still verified.
+const { connect } = tls;
+tls.connect = (/** @type {any} */ target, /** @type {any} */ callback) =>
+  connect(isIP(target.servername) ? { ...target, servername: '' } : target, callback);
 
 const topic = 'Greetings';
 const endpoints = process.env.ROCKETMQ_ENDPOINT ?? '127.0.0.1:10911';
