@@ -13,6 +13,8 @@ const DISK_SMOOTHING: Duration = Duration::from_secs(600);
 /// Dead letters have a rate once they have arrived in so many intervals, without a longer pause than the following one.
 const MIN_RECURRENCES: u32 = 3;
 const MAX_RECURRENCE_PAUSE: Duration = Duration::from_secs(60);
+/// A broker does not read offsets and counters at one instant. While a group consumes, they can differ by so many messages.
+const JUMP_TOLERANCE: u64 = 32;
 
 /// The offsets of the latest snapshot.
 #[derive(Debug, Default)]
@@ -147,8 +149,11 @@ impl Step<'_> {
         let group = state.name.as_str();
         let mut observed = None::<Duration>;
         let is_throttled = state.throttles.as_ref().is_some_and(|throttles| !throttles.is_empty());
+        let has_no_members = state.members.as_ref().is_some_and(Vec::is_empty);
         for topic in &mut state.topics {
-            let (jumped, is_retry) = (self.jumped_brokers(group, topic), topic.is_retry());
+            let is_idle = has_no_members && topic.idle_time.is_none_or(|time| time > self.interval);
+            let jumped = self.jumped_brokers(group, topic, if is_idle { 0 } else { JUMP_TOLERANCE });
+            let is_retry = topic.is_retry();
             let pops = topic.pops;
             // The sum of lite topics has no offsets.
             for queue in topic.queues.iter_mut().filter(|queue| queue.queue_id >= 0) {
@@ -231,9 +236,7 @@ impl Step<'_> {
 
     /// The brokers on which the offsets have advanced much further than messages were delivered: by a reset, or because
     /// messages have expired.
-    fn jumped_brokers(&mut self, group: &str, state: &GroupTopic) -> Vec<String> {
-        /// A broker does not read offsets and counters at one instant.
-        const TOLERANCE: u64 = 32;
+    fn jumped_brokers(&mut self, group: &str, state: &GroupTopic, tolerance: u64) -> Vec<String> {
         let topic = state.name.as_str();
         let mut jumped = Vec::new();
         for (broker, delivered) in &state.delivered {
@@ -246,7 +249,7 @@ impl Step<'_> {
             let delivered = swap(Key::Delivered { broker, group, topic }, *delivered).and_then(increase);
             let in_flight = swap(Key::InFlight { broker, group, topic }, in_flight).map(|(before, _)| before);
             if let (Some(advanced), Some(delivered), Some(in_flight)) = (advanced, delivered, in_flight)
-                && advanced.saturating_sub(TOLERANCE) / 2 > delivered.saturating_add(in_flight)
+                && advanced.saturating_sub(tolerance) / 2 > delivered.saturating_add(in_flight)
             {
                 jumped.push(broker.clone());
             }

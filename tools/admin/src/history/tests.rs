@@ -50,6 +50,21 @@ fn rates_ignore_jumps_of_offsets() {
 }
 
 #[test]
+fn a_small_reset_of_an_idle_group_is_no_consumption() {
+    for (idle_seconds, output_rate) in [(None, None), (Some(60), None), (Some(1), Some(2.0))] {
+        let mut history = History::new(0);
+        let [_, after] = [(0, 0), (10, 20)].map(|(second, consumed)| {
+            let mut snapshot = snapshot(second, 23, consumed, 0);
+            snapshot.groups[0].members = Some(Vec::new());
+            snapshot.groups[0].topics[0].idle_time = idle_seconds.map(Duration::from_secs);
+            history.record(snapshot).groups[0].clone()
+        });
+        assert_eq!(after.output_rate, output_rate, "idle for {idle_seconds:?} s");
+        assert_eq!(after.catch_up_time.is_some(), output_rate.is_some());
+    }
+}
+
+#[test]
 fn only_waiting_messages_make_a_stall() {
     let mut history = History::new(0);
     let steps = [(0, 5, 5), (60, 5, 5), (120, 6, 5), (130, 9, 5), (140, 9, 6)];
