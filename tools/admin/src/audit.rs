@@ -31,7 +31,7 @@ pub const TLS_CONTROLLERS_ENTRY: &str = "tlsControllers";
 pub struct Audit {
     /// The records that differ between the masters of a cluster.
     pub disagreements: Vec<Disagreement>,
-    /// Whether the user may compare all records.
+    /// Whether every master has reported all its records to the user.
     pub has_all_records: bool,
     /// The replica groups that are draining.
     pub drains: Vec<DrainStatus>,
@@ -99,7 +99,8 @@ impl Admin {
         // Requests that are sure to be denied would fill the audit logs.
         let is_restricted = snapshot.restricted || snapshot.gaps.iter().any(|gap| gap.denied);
         let records = if is_restricted { Vec::new() } else { self.audit_records(&masters, group, &mut audit).await };
-        audit.has_all_records = group.is_none() && !is_restricted && records.len() == masters.len();
+        audit.has_all_records =
+            group.is_none() && !is_restricted && snapshot.complete && records.len() == masters.len();
         audit.disagreements = agreement::compare(&records);
         if !is_restricted {
             audit.mixed_shared_groups = self.mixed_shared_groups(snapshot, &masters).await;

@@ -7,11 +7,11 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use admin::Admin;
 use admin::audit::Audit;
 use admin::diagnosis::{Finding, Thresholds, diagnose_audited};
 use admin::history::{History, Series};
 use admin::snapshot::{Scope, Snapshot};
+use admin::{Admin, Broker};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -45,8 +45,7 @@ pub(crate) struct Sample {
     pub(crate) audit: Arc<Audit>,
     /// The most severe first.
     pub(crate) findings: Vec<Finding>,
-    /// Whether the audit is still running. The audit and the findings are empty until it ends.
-    pub(crate) is_auditing: bool,
+    pub(crate) audit_state: AuditState,
     /// Whether the history may be too short for rates.
     pub(crate) is_measuring: bool,
     history: Arc<Mutex<History>>,
@@ -54,7 +53,27 @@ pub(crate) struct Sample {
     interval: Duration,
 }
 
+/// How well the audit of a sample, and so its findings, fit its snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AuditState {
+    Current,
+    /// The audit is that of an earlier snapshot, which was taken at this time.
+    Reused(Instant),
+    /// A new audit is running. The sample's audit is empty, or predates an action or a change of the masters.
+    Running,
+}
+
+struct CompletedAudit {
+    audit: Arc<Audit>,
+    snapshot_time: Instant,
+    reporting_masters: Vec<Broker>,
+}
+
 impl Sample {
+    pub(crate) fn is_auditing(&self) -> bool {
+        self.audit_state == AuditState::Running
+    }
+
     /// The points of a chart, oldest first.
     pub(crate) fn series(&self, series: Series<'_>) -> Vec<Point> {
         self.history.lock().series(series).into_iter().map(|point| (point.timestamp, point.value)).collect()
@@ -132,7 +151,7 @@ impl Samplers {
 impl Sampler {
     async fn run(self: Arc<Self>) {
         let (history, began) = (Arc::new(Mutex::new(History::new(MAX_HISTORY_BYTES))), Instant::now());
-        let mut last_audit: Option<(Instant, Arc<Audit>)> = None;
+        let mut last_audit: Option<CompletedAudit> = None;
         while self.viewed.lock().elapsed() < IDLE_TIMEOUT
             && let Some(admin) = self.account.upgrade().map(|account| account.admin.clone())
         {
@@ -141,13 +160,12 @@ impl Sampler {
             drop(previous);
             let snapshot = history.lock().record(snapshot);
             let interval = interval(&snapshot);
-            let publish = |audit: Option<&Arc<Audit>>| {
-                let findings = audit.map(|audit| diagnose_audited(&snapshot, audit, &Thresholds::default()));
+            let publish = |audit: Arc<Audit>, audit_state| {
                 self.latest.send_replace(Some(Arc::new(Sample {
                     snapshot: snapshot.clone(),
-                    audit: audit.cloned().unwrap_or_default(),
-                    findings: findings.unwrap_or_default(),
-                    is_auditing: audit.is_none(),
+                    findings: diagnose_audited(&snapshot, &audit, &Thresholds::default()),
+                    audit,
+                    audit_state,
                     is_measuring: started < began + MIN_INTERVAL,
                     history: history.clone(),
                     started,
@@ -155,18 +173,25 @@ impl Sampler {
                 })));
             };
             let is_large = interval > MIN_INTERVAL;
-            last_audit.take_if(|(audited, _)| !is_large || *audited < *self.changed.borrow());
+            let mut reporting_masters = snapshot.masters();
+            reporting_masters.retain(|master| !snapshot.unreported.contains(&master.name));
+            let reusable_since = last_audit
+                .as_ref()
+                .filter(|last| is_large && last.reporting_masters == reporting_masters)
+                .map(|last| last.snapshot_time)
+                .filter(|time| *time >= *self.changed.borrow());
             if is_large {
                 // An audit asks for the route of each topic, which takes longer than a page may wait.
-                publish(last_audit.as_ref().map(|(_, audit)| audit));
+                let audit = last_audit.as_ref().map(|last| last.audit.clone()).unwrap_or_default();
+                publish(audit, reusable_since.map_or(AuditState::Running, AuditState::Reused));
             }
-            if last_audit.as_ref().is_none_or(|(audited, _)| audited.elapsed() >= interval * INTERVALS_PER_AUDIT) {
+            if reusable_since.is_none_or(|time| time.elapsed() >= interval * INTERVALS_PER_AUDIT) {
                 let audit = tokio::select! {
                     audit = admin.audit(&snapshot, &Scope::Cluster) => Arc::new(audit),
                     () = self.action_after(started), if is_large => continue,
                 };
-                publish(Some(&audit));
-                last_audit = Some((started, audit));
+                publish(audit.clone(), AuditState::Current);
+                last_audit = Some(CompletedAudit { audit, snapshot_time: started, reporting_masters });
             }
             drop(admin);
             // Credentials that are no longer valid must not fill the brokers' audit logs, so then only pages ask.

@@ -69,6 +69,7 @@ fn without_controllers_a_console_remembers_a_broker_until_it_is_told_to_forget()
     page_with(&client, "/topic?name=lone", "No running broker has the topic lone").assert(502, "bk2");
     client.get("/topic?name=shared").assert(200, "at least 0% of its quota");
     client.get("/").assert(200, "1 of 2 responding");
+    client.get("/brokers/differences").assert(200, "The contents of bk2").assert(200, "Differences are unknown");
     for topic in ["lone", "shared"] {
         client.get(&format!("/message?topic={topic}&broker=bk2&queue=0&offset=0")).assert(502, "bk2 has no master");
         client.get(&format!("/message?topic={topic}&id=AB")).assert(502, "bk2 has no master");

@@ -78,7 +78,7 @@ async fn brokers(request: &Request) -> Result<Response, Failure> {
         .render(request);
     let of_brokers = findings::fold(sample.findings.iter().filter(|finding| has_broker_page(finding)));
     let body = html! {
-        (findings::pending(&sample))
+        (findings::audit_notice(&sample))
         @for finding in &sample.findings {
             @if !has_broker_page(finding) && !matches!(finding.subject, Subject::Group { .. }) {
                 (findings::explain(request, finding, html! {}))

@@ -7,7 +7,7 @@ use admin::text::shell_quote;
 use maud::{Markup, html};
 
 use crate::request::Request;
-use crate::sampler::Sample;
+use crate::sampler::{AuditState, Sample};
 use crate::ui::{self, Icon, Tone, Url, format};
 
 const MAX_LINKS_PER_FOLD: usize = 10;
@@ -20,12 +20,17 @@ pub(super) fn tone(finding: &Finding) -> Tone {
     }
 }
 
-/// Says that the problems are not known yet. Each page that shows problems begins with this.
-pub(super) fn pending(sample: &Sample) -> Markup {
-    html! {
-        @if sample.is_auditing {
-            (ui::notice(Tone::Info, "The console is still checking the cluster, so this page shows no problems yet."))
-        }
+/// Says that the problems may be out of date. Each page that shows problems begins with this.
+pub(super) fn audit_notice(sample: &Sample) -> Markup {
+    match sample.audit_state {
+        AuditState::Current => html! {},
+        AuditState::Reused(time) => html! {
+            p.muted { "The last full check of this large cluster was " (format::duration(time.elapsed())) " ago." }
+        },
+        AuditState::Running => ui::notice(
+            Tone::Info,
+            "The console is still checking the cluster, so problems may be missing or out of date.",
+        ),
     }
 }
 

@@ -94,7 +94,7 @@ async fn groups(request: &Request) -> Result<Response, Failure> {
         .sorted_by("Lag time")
         .empty(no_groups(&sample.snapshot))
         .render(request);
-    let body = html! { (incomplete(&sample.snapshot)) (findings::pending(&sample)) (table) };
+    let body = html! { (incomplete(&sample.snapshot)) (findings::audit_notice(&sample)) (table) };
     let subtitle = "Lag time is the age of a group's oldest unconsumed message.";
     let create = html! { @if may_create { a.button.primary href="/groups/create" { "Create group" } } };
     Ok(Page::new("Consumer groups", body).subtitle(subtitle).actions(create).live().into())
@@ -124,7 +124,7 @@ pub(super) fn unreported(snapshot: &Snapshot) -> String {
 fn status(sample: &Sample, group: &GroupState, cause: Option<&Finding>) -> Markup {
     match cause {
         Some(finding) => findings::badge(finding),
-        None if sample.is_auditing => ui::unknown(),
+        None if sample.is_auditing() => ui::unknown(),
         None if group.mode == Mode::Broadcast => ui::badge(Tone::Neutral, "Broadcasting"),
         None if group.lag.exact().is_none() => ui::unknown(),
         None if group.members.as_ref().is_some_and(Vec::is_empty) => ui::badge(Tone::Neutral, "Offline"),

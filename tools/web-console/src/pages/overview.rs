@@ -37,8 +37,8 @@ async fn overview(request: &Request) -> Result<Response, Failure> {
     let is_new = has_all && topics == 0 && !snapshot.restricted && request.may(Operation::Send(TEST_TOPIC)).await;
     let [input, output] = [Series::ClusterInput, Series::ClusterOutput].map(|series| sample.series(series));
     let body = html! {
-        (findings::pending(&sample))
-        @if !sample.is_auditing { (problem_list(&sample.findings)) }
+        (findings::audit_notice(&sample))
+        (problem_list(&sample))
         @if is_new { (first_steps(request)) }
         (tiles(&sample))
         div.columns {
@@ -55,14 +55,15 @@ async fn overview(request: &Request) -> Result<Response, Failure> {
     Ok(Page::new("Overview", body).subtitle(subtitle).live().into())
 }
 
-fn problem_list(all: &[Finding]) -> Markup {
+fn problem_list(sample: &Sample) -> Markup {
+    let all = &sample.findings;
     let problems = all.iter().filter(|finding| finding.severity > Severity::Info).count();
     let notes = all.len() - problems;
     let mut shown = findings::fold(all);
     shown.truncate(MAX_PROBLEMS);
     let more = html! { @if shown.len() < all.len() { a href="/problems" { "Show all " (format::count(all.len())) } } };
     html! {
-        @if problems == 0 {
+        @if problems == 0 && !sample.is_auditing() {
             (ui::notice(Tone::Good, html! {
                 strong { "No problems. " } "No broker and no consumer group needs attention."
             }))
@@ -149,7 +150,10 @@ async fn problems(request: &Request) -> Result<Response, Failure> {
         .column(Column::text("Summary", |(_, finding): &(String, &Finding)| finding.summary.clone()))
         .empty(ui::empty(Icon::CHECK, "No problems", ""))
         .render(request);
-    let body = if sample.is_auditing { findings::pending(&sample) } else { table };
+    let body = html! {
+        (findings::audit_notice(&sample))
+        @if !sample.is_auditing() || !sample.findings.is_empty() { (table) }
+    };
     Ok(Page::new("Problems", body).parent("Overview", Url::new("/")).live().into())
 }
 

@@ -40,7 +40,7 @@ pub(super) async fn broker(request: &Request) -> Result<Response, Failure> {
         sample.series(Series::BrokerDisk(address)).into_iter().map(|(time, used)| (time, used.map(|it| it * 100.0)));
     let disk = chart::Series { label: "Used", tone: Tone::Info, points: disk.collect() };
     let body = html! {
-        (findings::pending(&sample))
+        (findings::audit_notice(&sample))
         @for finding in &sample.findings {
             @if matches!(&finding.subject, Subject::Broker { address: other, .. } if other == address)
                 && finding.cause != Cause::Draining {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use admin::audit::Disagreement;
 use maud::{Markup, html};
 
-use crate::pages::findings;
+use crate::pages::{findings, groups};
 use crate::request::Request;
 use crate::response::{Failure, Response};
 use crate::sampler::Sample;
@@ -19,7 +19,7 @@ pub(super) fn summary(sample: &Sample) -> Markup {
         count => format!("The masters disagree on {}.", format::plural(count as u64, "setting")),
     };
     html! {
-        @if masters > 1 && sample.audit.has_all_records {
+        @if masters > 1 && sample.audit.has_all_records && !sample.is_auditing() {
             (ui::card("Metadata", html! { p { (text) " " (ui::link(Url::new("/brokers/differences"), "Compare the brokers")) } }))
         }
     }
@@ -48,15 +48,18 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         .column(Column::text("Values", values))
         .empty(ui::empty(
             Icon::BROKERS,
-            "No differences",
+            if sample.audit.has_all_records { "No differences" } else { "Differences are unknown" },
             "Topics and groups may be on some brokers only, with their own numbers of queues.",
         ));
     let body = html! {
-        @if !sample.audit.has_all_records {
-            (ui::notice(Tone::Warning, "Some metadata is not compared: a master does not report it, or you may not list it."))
+        (groups::incomplete(&sample.snapshot))
+        (findings::audit_notice(&sample))
+        @if !sample.is_auditing() {
+            @if sample.snapshot.complete && !sample.audit.has_all_records {
+                (ui::notice(Tone::Warning, "Some metadata is not compared: a master does not report it, or you may not list it."))
+            }
+            (table.render(request))
         }
-        (table.render(request))
     };
-    let body = if sample.is_auditing { findings::pending(&sample) } else { body };
     Ok(Page::new("Differences between brokers", body).parent("Brokers", Url::new("/brokers")).live().into())
 }

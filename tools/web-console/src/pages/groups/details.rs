@@ -42,7 +42,7 @@ pub(super) async fn group(request: &Request) -> Result<Response, Failure> {
     let [input, output] = [Series::GroupInput(name), Series::GroupOutput(name)].map(|series| sample.series(series));
     let body = html! {
         (incomplete(&sample.snapshot))
-        (findings::pending(&sample))
+        (findings::audit_notice(&sample))
         @for finding in &own {
             (findings::explain(request, finding, blocking_messages(name, &finding.blocking_messages, &permissions)))
         }
