@@ -109,7 +109,8 @@ impl Samplers {
             if previous.is_some() {
                 sampler.wake.notify_one();
             }
-            let is_new = |sample: &Sample| previous.is_none() || sample.started >= now;
+            // An action can start the next sample before its page asks for one.
+            let is_new = |sample: &Sample| previous.is_none() || sample.started >= now || is_current(sample);
             let wait = if previous.as_deref().is_some_and(is_valid) { MAX_WAIT } else { MAX_WAIT_WITHOUT_SAMPLE };
             let _ = timeout(wait, latest.wait_for(|sample| sample.as_deref().is_some_and(is_new))).await;
         }
