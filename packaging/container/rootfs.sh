@@ -30,8 +30,9 @@ add_file() {
     install -D -m "$(stat -L -c %a "$1" | tail -c 4)" "$1" "$system$1"
 }
 
+# Debian's libraries come first, because those of a separately installed compiler belong to no package.
 add_libraries_of() {
-    for library in $(ldd "$@" | sed -n 's|^\t[^/]*\(/[^ ]*\) (0x.*|\1|p' | sort -u); do
+    for library in $(LD_LIBRARY_PATH="/lib/$(uname -m)-linux-gnu" ldd "$@" | sed -n 's|^\t[^/]*\(/[^ ]*\) (0x.*|\1|p' | sort -u); do
         add_file "$library"
     done
 }

@@ -1,5 +1,6 @@
 //! Builds the Debian package from the staged tree and `packaging/deb/`.
 
+use std::env::consts::ARCH;
 use std::path::Path;
 use std::process::Command;
 
@@ -108,7 +109,9 @@ fn write_control(sources: &Path, work: &Path, package: &Path) -> Result<(), Stri
 fn library_dependencies(work: &Path, program: &Path) -> Result<String, String> {
     // dpkg-shlibdeps runs only in a source package.
     files::write(&work.join("debian/control"), "Source: ferromq\n\nPackage: ferromq\nArchitecture: any\n")?;
-    let printed = output(Command::new("dpkg-shlibdeps").arg("-O").arg(program).current_dir(work))?;
+    // Debian's libraries come first, because those of a separately installed compiler belong to no package.
+    let libraries = format!("-l/lib/{ARCH}-linux-gnu");
+    let printed = output(Command::new("dpkg-shlibdeps").args(["-O", &libraries]).arg(program).current_dir(work))?;
     let dependencies = printed.lines().find_map(|line| line.strip_prefix("shlibs:Depends="));
     dependencies.map(str::to_owned).ok_or(format!("dpkg-shlibdeps found no libraries: {printed}"))
 }
