@@ -175,12 +175,13 @@ fn grpc_consumers_connect_while_all_disks_of_a_replica_group_are_full() {
             assert_eq!(BROKERS.map(|pod| Pod(pod).is_ready()), [true; 3]);
             Instant::now() > probed
         });
-        // A replica group cannot record a pop then. Its consumers stay connected, and continue once there is room.
+        // Consumers can drain a full disk.
         let consumer = grpc_client(Kind::Simple);
         let receive = || consumer.try_receive(Duration::from_secs(10));
-        until("the broker's response", || receive().is_err_and(|error| error.contains("disk")));
-        std::fs::remove_file(disk.join("filler")).unwrap();
         until("the message", || receive().is_ok_and(|messages| messages.iter().any(|it| it.body() == "text")));
+        assert!(BROKERS.iter().all(|pod| Pod(pod).get("/ready").contains("disk")));
+        std::fs::remove_file(disk.join("filler")).unwrap();
+        await_send(&cluster);
     });
 }
 
