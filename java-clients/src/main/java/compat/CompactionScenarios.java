@@ -142,6 +142,8 @@ final class CompactionScenarios {
                 return readOnce(context, reader);
             } catch (Check.Failed failed) {
                 System.out.println("another attempt after: " + failed.getMessage());
+                // Without a pause, all attempts can meet the same compaction.
+                Thread.sleep(2000);
             }
         }
         return readOnce(context, reader);
