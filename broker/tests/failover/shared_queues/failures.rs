@@ -61,6 +61,33 @@ async fn a_new_message_cannot_kill_a_member_while_that_would_count_against_its_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_suspect_behind_a_blocked_commit_does_not_fail_with_the_next_suspect() {
+    let (cluster, master) = start_with_retries(0).await;
+    let second = (TOPIC, 1);
+    send(&master, 0..2).await;
+    master.send(TOPIC, 1, "", "fatal").await;
+    // The sixth crash would make `m001` a dead letter.
+    for crash in 1..=6 {
+        let mut dying = join(&cluster, &format!("dying-{crash}")).await;
+        // A message that is sent back is no suspect, but it blocks the commit.
+        eventually(async || !dying.pull(FIRST).await.is_empty()).await;
+        dying.call(send_back(GROUP, dying.caches[&FIRST].messages[&0].phys_offset)).await.unwrap();
+        eventually(async || dying.pull(FIRST).await == ["m000", "m001"]).await;
+        if matches!(crash, 1 | 2 | 6) {
+            eventually(async || dying.pull(second).await == ["fatal"]).await;
+        }
+    }
+    let mut survivor = join(&cluster, "survivor").await;
+    eventually(async || {
+        survivor.pull(FIRST).await;
+        survivor.consume_all(FIRST);
+        master.offset(GROUP, TOPIC, 0).await == Some(2)
+    })
+    .await;
+    assert_eq!(survivor.consumed, ["m000", "m001"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_suspect_that_is_sent_back_does_not_delay_the_next_one() {
     let (cluster, master) = start_with_retries(16).await;
     let second = (TOPIC, 1);

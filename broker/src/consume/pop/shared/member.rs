@@ -95,8 +95,9 @@ impl MemberQueues {
     /// Returns all messages of the member to its group.
     pub(crate) fn close(&self, popper: &Popper, cause: ReturnCause) {
         let all = std::mem::take(&mut *self.queues.lock());
+        let newest_suspect = all.values().filter_map(|member| member.newest_suspect()).max();
         for member in all.values() {
-            member.close(popper, cause);
+            member.close(popper, cause, newest_suspect);
         }
     }
 

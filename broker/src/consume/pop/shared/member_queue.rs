@@ -158,11 +158,11 @@ impl MemberQueue {
         self.change(popper, |locked| {
             let has_passed = |since: Instant, time: Duration| now.saturating_duration_since(since) >= time;
             if has_passed(locked.member.last_request, MAX_SILENCE) || self.queue.queue.is_deleted() {
-                locked.end(Status::Closed, ReturnCause::Other);
+                locked.end(Status::Closed);
                 return Usage::Abandoned;
             }
             if locked.member.old_messages.is_some_and(|(_, since)| has_passed(since, OLD_MESSAGES_TIMEOUT)) {
-                locked.end(Status::MustRestart, ReturnCause::Other);
+                locked.end(Status::MustRestart);
             } else if locked.timeout_start(now).is_some_and(|since| has_passed(since, consume_timeout)) {
                 locked.time_out();
             }
@@ -188,9 +188,19 @@ impl MemberQueue {
         })
     }
 
-    /// Returns all messages to the group. No later pull gets any.
-    pub(super) fn close(&self, popper: &Popper, cause: ReturnCause) {
-        self.change(popper, |locked| locked.end(Status::Closed, cause));
+    /// Returns when the member got the newest suspect that it holds.
+    pub(super) fn newest_suspect(&self) -> Option<Instant> {
+        self.state.lock().held.iter().rfind(|held| held.suspect_slot.is_some()).map(|held| held.delivered_at)
+    }
+
+    /// Returns all messages to the group. No later pull gets any. `newest_suspect` covers all queues of the member.
+    pub(super) fn close(&self, popper: &Popper, cause: ReturnCause, newest_suspect: Option<Instant>) {
+        self.change(popper, |locked| {
+            if cause == ReturnCause::Crash {
+                locked.count_crash(newest_suspect);
+            }
+            locked.end(Status::Closed);
+        });
     }
 
     pub(super) fn change<T>(&self, popper: &Popper, change: impl FnOnce(&mut Locked<'_>) -> T) -> T {
@@ -301,10 +311,10 @@ impl Locked<'_> {
             self.member.stalled_since = None;
         }
         if Some(offset) > previous_cursor || commit > Some(offset) {
-            return self.return_from(0, ReturnCause::Other);
+            return self.return_from(0);
         }
         let arrived = self.member.held.partition_point(|held| held.next <= offset);
-        self.return_from(arrived, ReturnCause::Other);
+        self.return_from(arrived);
         if let Some(commit) = commit {
             self.acknowledge_below(commit);
         }
@@ -334,8 +344,8 @@ impl Locked<'_> {
     }
 
     /// Returns all messages, and forgets what the client knows.
-    pub(super) fn end(&mut self, status: Status, cause: ReturnCause) {
-        self.return_from(0, cause);
+    pub(super) fn end(&mut self, status: Status) {
+        self.return_from(0);
         self.member.forget_client(status);
     }
 
@@ -362,7 +372,7 @@ impl Locked<'_> {
         if let Some((failure, lease)) = failure.zip(self.member.lease.as_ref()) {
             self.popper.fail(&self.owner.queue, lease, self.member.held.remove(0).message, failure);
         }
-        self.end(Status::MustRestart, ReturnCause::Other);
+        self.end(Status::MustRestart);
     }
 
     fn acknowledge_below(&mut self, commit: i64) {
@@ -378,18 +388,24 @@ impl Locked<'_> {
         self.owner.activity.lock().note_ack(newest, now);
     }
 
+    /// Counts the member's crash against its messages. Those that have used up their retries fail.
+    fn count_crash(&mut self, newest_suspect: Option<Instant>) {
+        let Some(lease) = &self.member.lease else { return };
+        self.member.held.retain_mut(|held| {
+            held.history.note_crash(Some(held.delivered_at) < newest_suspect);
+            let has_failed = self.popper.has_crashed_too_often(&self.owner.queue.group, held.history);
+            if has_failed {
+                self.popper.fail(&self.owner.queue, lease, held.message, Failure::Crashes);
+            }
+            !has_failed
+        });
+    }
+
     /// Returns the messages from an index on.
-    fn return_from(&mut self, first: usize, cause: ReturnCause) {
+    fn return_from(&mut self, first: usize) {
         let Some(lease) = self.member.lease.as_ref().filter(|_| first < self.member.held.len()) else { return };
         let Some(returned) = self.state.sharing.under(lease) else { return };
         self.member.finished = self.member.finished.min(first);
-        for HeldMessage { message, mut history, .. } in self.member.held.drain(first..) {
-            history.crashes += u32::from(cause == ReturnCause::Crash);
-            if cause == ReturnCause::Crash && self.popper.has_crashed_too_often(&self.owner.queue.group, history) {
-                self.popper.fail(&self.owner.queue, lease, message, Failure::Crashes);
-            } else {
-                returned.add([(message, history)]);
-            }
-        }
+        returned.add(self.member.held.drain(first..).map(|held| (held.message, held.history)));
     }
 }

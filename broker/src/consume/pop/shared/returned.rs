@@ -40,6 +40,8 @@ pub(super) struct MessageRef {
 pub(super) struct DeliveryHistory {
     /// So many connections have closed while they held the message, without unregistering.
     pub(super) crashes: u32,
+    /// A crash has not counted against the message, because its member also held a later suspect.
+    was_spared: bool,
     /// The audience with this version has found that its member does not want the message.
     pub(super) declined_by: Option<u64>,
 }
@@ -73,9 +75,20 @@ impl DeliveryHistory {
         self.crashes > SUSPECT_CRASHES
     }
 
+    /// Counts a crash of the member that held the message. If the member has lived until it got a later suspect, the crash is no
+    /// failure of this one, which may have been consumed behind a blocked commit.
+    pub(super) fn note_crash(&mut self, has_later_suspect: bool) {
+        if has_later_suspect && self.is_next_crash_a_failure() {
+            self.was_spared = true;
+        } else {
+            self.crashes += 1;
+        }
+    }
+
     /// Returns for how long a member gets no other suspect than this one. An earlier message that it holds may block the commit.
+    /// A spared message gets the whole time, because it may kill slowly.
     pub(super) fn isolation_time(self, holds_messages: bool) -> Duration {
-        match (self.is_next_crash_a_failure(), holds_messages) {
+        match (self.is_next_crash_a_failure(), holds_messages && !self.was_spared) {
             (true, false) => MAX_ISOLATION_TIME,
             (false, true) => MIN_SUSPECT_INTERVAL,
             _ => MIN_HANG_TIME,
@@ -114,5 +127,21 @@ impl ReturnedMessages {
 impl Drop for ReturnedMessages {
     fn drop(&mut self) {
         self.lease.release(RELEASE_DELAY);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_spared_suspect_gets_the_time_of_a_slow_killer() {
+        let mut history = DeliveryHistory::default();
+        (0..=SUSPECT_CRASHES).for_each(|_| history.note_crash(true));
+        assert_eq!(history.isolation_time(true), MIN_HANG_TIME);
+        history.note_crash(true);
+        assert_eq!((history.failed_deliveries(), history.isolation_time(true)), (0, MAX_ISOLATION_TIME));
+        history.note_crash(false);
+        assert_eq!(history.failed_deliveries(), 1);
     }
 }

@@ -12,7 +12,7 @@ use store::{Queue, ReadError, RecordSlice};
 use super::Claim;
 use super::activity::SuspectSlot;
 use super::audience::MessageDemand;
-use super::member_queue::{HeldMessage, Locked, ReturnCause, Status};
+use super::member_queue::{HeldMessage, Locked, Status};
 use super::returned::{DeliveryHistory, MessageRef, ReturnedMessages};
 use super::timing::{MAX_BLOCK_TIME, MAX_BLOCK_TIME_WHILE_BUSY, MAX_RESTART_TIME};
 use crate::base::message::refusal::Refusal;
@@ -114,7 +114,7 @@ impl Scan<'_> {
     }
 
     fn restart(&mut self, locked: &mut Locked<'_>) {
-        locked.end(Status::MustRestart, ReturnCause::Other);
+        locked.end(Status::MustRestart);
         self.popped.must_repeat = true;
     }
 
