@@ -270,6 +270,12 @@ impl Store {
         self.record_now(phys_offset).ok()
     }
 
+    /// The store timestamp (ms) of the first record of the local log, unless that log is empty.
+    pub fn first_local_store_time(&self) -> Option<i64> {
+        let record = self.record(self.log_range().start).ok()?;
+        RecordView::parse(&record).ok().map(|view| view.store_timestamp())
+    }
+
     /// [`Store::try_store_time`] within [`Store::with_downloads`], with -1 for no message.
     ///
     /// # Errors

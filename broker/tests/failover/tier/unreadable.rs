@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use remoting::{Command, RequestCode, ResponseCode};
 use store::record::sys_flag::TRANSACTION_COMMIT;
 use tempfile::TempDir;
-use test_cluster::requests::{half_message, pull, recall, send_back};
+use test_cluster::requests::{half_message, pop, pull, recall, send_back, set};
 use test_cluster::{Builder, Cluster, Fault, Half};
 
 use super::{await_upload, queue_request, run_tier, send, succeed, tiered};
@@ -136,6 +136,38 @@ async fn a_postponed_message_prevents_a_rollback() {
     test_support::eventually(async || cluster.client(0).call(checkpoint()).await.code == 0).await;
     cluster.broker(0).stop().await;
     succeed(&mut cluster, "export", "exported ");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ack_counts_although_it_or_its_checkpoint_is_postponed() {
+    for is_ack_postponed in [false, true] {
+        let (tier, builder) = tiered(Cluster::builder());
+        let mut cluster = builder.without_starting_brokers().await;
+        set_clocks(&mut cluster, 0);
+        cluster.start_brokers().await;
+        let client = cluster.client(0);
+        send(&client, "T", 0..2).await;
+        let popped = client.pop(set(pop("G", "T", 0), "invisibleTime", DELAY_MILLIS)).await;
+        client.wait_for_offset(TIMER_TOPIC, 0, 1).await;
+        let mut hidden = evict_unreadable(&cluster, tier.path()).await;
+        client.ack("G", "T", &popped[0].1).await;
+        client.wait_for_offset(TIMER_TOPIC, 0, 2).await;
+        if is_ack_postponed {
+            let with_ack = evict_unreadable(&cluster, tier.path()).await;
+            restore(&std::mem::replace(&mut hidden, with_ack));
+        }
+        // A broker knows the acks of its own pops from memory, so it restarts. The second restart reads the ack again.
+        for step in 1..=2 {
+            restart_with_trusted_offset(&mut cluster, 0, (step + 1) * DELAY_MILLIS).await;
+            cluster.client(0).send("Step", 0, "TIMER_DELAY_MS=1500;", "step").await;
+            cluster.client(0).wait_for_offset("Step", 0, step).await;
+        }
+        restore(&hidden);
+        restart_with_trusted_offset(&mut cluster, 0, 5 * DELAY_MILLIS).await;
+        let client = cluster.client(0);
+        client.wait_for_offset("%RETRY%G_T", 0, 1).await;
+        assert_eq!(client.bodies("%RETRY%G_T", 0).await, ["1"], "is_ack_postponed: {is_ack_postponed}");
+    }
 }
 
 async fn wait_for_expiry(cluster: &Cluster, topic: &str) {

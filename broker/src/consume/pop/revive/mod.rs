@@ -11,6 +11,7 @@
 mod open;
 mod owned;
 mod queue;
+mod reordering;
 mod retry;
 mod service;
 

@@ -1,13 +1,15 @@
 //! The checkpoints of a revive queue whose messages may still be acknowledged.
 //!
-//! The queue is read in order. A checkpoint comes before its acknowledgements, so one pass matches them. All state
-//! follows from the records behind the committed offset: after a restart they are read again.
+//! The queue is read in order. A checkpoint comes before its acknowledgements, unless tiered storage has caused a
+//! [`Reordering`]. All state follows from the records behind the committed offset: after a restart they are read again.
 
 use std::collections::{BTreeMap, HashMap};
 
 use smallvec::SmallVec;
 
+use super::super::clock::Timestamp;
 use super::super::record::{Ack, CheckPoint};
+use super::reordering::{EarlyAcks, Reordering};
 
 /// Acknowledgements count until so long after the invisible time (ms).
 pub(crate) const ACK_GRACE_MILLIS: i64 = 300;
@@ -17,6 +19,7 @@ pub(crate) struct OpenCheckPoints {
     points: BTreeMap<i64, Open>,
     /// The revive offsets of the checkpoints, by their key. Java and older releases can give two checkpoints one key.
     keys: HashMap<String, SmallVec<i64, 1>>,
+    pub(super) early_acks: EarlyAcks,
 }
 
 #[derive(Debug)]
@@ -59,17 +62,23 @@ impl OpenCheckPoints {
             .any(|open| open.point == point && open.log_end == log_end)
         {
             same_key.push(at);
+            let acked = self.early_acks.take(&key);
             self.points.insert(at, Open { point, log_end, acked: 0, key });
+            self.finish(at, &acked);
         }
     }
 
-    /// Applies an acknowledgement. One without checkpoint has no effect: its time was over before.
-    pub(crate) fn ack(&mut self, ack: &Ack<'_>, own: &str) {
-        let same_key = self.keys.get(&ack.key(own)).cloned().unwrap_or_default();
+    /// Applies an acknowledgement from a revive offset. One without checkpoint has no effect, because its time was over
+    /// before, unless it may have overtaken its checkpoint.
+    pub(crate) fn ack(&mut self, revive_offset: i64, ack: &Ack<'_>, own: &str, reordering: Reordering) {
+        let key = ack.key(own);
+        let same_key = self.keys.get(&key).cloned().unwrap_or_default();
         for offset in ack.offsets() {
             let awaits = |open: &Open| open.point.index_of(*offset).is_some_and(|index| open.acked & 1 << index == 0);
             if let Some(at) = same_key.iter().find(|at| self.points.get(at).is_some_and(awaits)) {
                 self.finish(*at, &[*offset]);
+            } else if same_key.is_empty() && reordering.affects(Timestamp(ack.pop_time)) {
+                self.early_acks.add(&key, revive_offset, *offset);
             }
         }
     }
@@ -86,11 +95,12 @@ impl OpenCheckPoints {
     }
 
     /// The offsets of the checkpoints whose time is over. All acknowledgements up to `settled` (ms since the epoch) are
-    /// applied.
-    pub(crate) fn expired(&self, settled: i64) -> Vec<i64> {
+    /// applied, except for those that the reordering delays.
+    pub(crate) fn expired(&self, settled: i64, reordering: Reordering) -> Vec<i64> {
         let is_over = |Open { point, .. }: &Open| {
+            let has_all_acks = last_ack_time(point) < settled && !reordering.delays(Timestamp(point.pop_time));
             // Nobody acknowledges a message that was given back.
-            last_ack_time(point) < settled || point.suspended && point.invisible_time == 0
+            has_all_acks || point.suspended && point.invisible_time == 0
         };
         self.points.iter().filter(|(_, open)| is_over(open)).map(|(at, _)| *at).collect()
     }
@@ -128,9 +138,9 @@ impl OpenCheckPoints {
         self.points.values().map(|open| open.point.visible_at()).min()
     }
 
-    /// The offset of the first open checkpoint. The records before it are not needed any more.
+    /// The offset of the first open checkpoint or early acknowledgement. The records before it are not needed any more.
     pub(crate) fn first(&self) -> Option<i64> {
-        self.points.first_key_value().map(|(at, _)| *at)
+        self.points.keys().next().copied().into_iter().chain(self.early_acks.first()).min()
     }
 }
 
@@ -161,17 +171,17 @@ mod tests {
         open.add(5, point(10, &[0, 2, 3], 1000), None, "b");
         open.add(6, point(20, &[0], 1000), None, "b");
         open.add(7, point(30, &[0], 2000), None, "b");
-        open.ack(&ack(10, 1000, 12), "b");
+        open.ack(9, &ack(10, 1000, 12), "b", Reordering::default());
         // Neither a message of the checkpoint nor one of another pop.
-        open.ack(&ack(10, 1000, 11), "b");
-        open.ack(&ack(10, 1001, 13), "b");
-        open.ack(&ack(20, 1000, 20), "b");
+        open.ack(9, &ack(10, 1000, 11), "b", Reordering::default());
+        open.ack(9, &ack(10, 1001, 13), "b", Reordering::default());
+        open.ack(9, &ack(20, 1000, 20), "b", Reordering::default());
         assert_eq!((open.points.len(), open.first()), (2, Some(5)));
-        assert!(open.expired(1100 + ACK_GRACE_MILLIS).is_empty());
-        assert_eq!(open.expired(1101 + ACK_GRACE_MILLIS), [5]);
+        assert!(open.expired(1100 + ACK_GRACE_MILLIS, Reordering::default()).is_empty());
+        assert_eq!(open.expired(1101 + ACK_GRACE_MILLIS, Reordering::default()), [5]);
         assert_eq!(open.get(5).unwrap().offsets, [10, 13]);
         open.remove(5);
-        assert_eq!((open.first(), open.expired(i64::MAX)), (Some(7), vec![7]));
+        assert_eq!((open.first(), open.expired(i64::MAX, Reordering::default())), (Some(7), vec![7]));
     }
 
     #[test]
@@ -179,9 +189,9 @@ mod tests {
         let mut open = OpenCheckPoints::default();
         open.add(1, point(10, &[0, 1], 1000), None, "b");
         open.add(2, point(10, &[0, 1], 1000), None, "b");
-        open.ack(&ack(10, 1000, 10), "b");
-        assert_eq!(open.expired(i64::MAX), [1]);
-        open.ack(&ack(10, 1000, 11), "b");
+        open.ack(9, &ack(10, 1000, 10), "b", Reordering::default());
+        assert_eq!(open.expired(i64::MAX, Reordering::default()), [1]);
+        open.ack(9, &ack(10, 1000, 11), "b", Reordering::default());
         assert_eq!((open.points.len(), open.keys.len(), open.first()), (0, 0, None));
     }
 
@@ -191,7 +201,7 @@ mod tests {
         let mut open = OpenCheckPoints::default();
         open.add(1, point(10, &[0, 1, 2], 1000), None, "b");
         open.add(2, point(10, &[0], 1000), None, "b");
-        open.ack(&ack(10, 1000, 10), "b");
+        open.ack(9, &ack(10, 1000, 10), "b", Reordering::default());
         assert_eq!([1, 2].map(|at| open.get(at).unwrap().offsets), [vec![11, 12], vec![10]]);
     }
 

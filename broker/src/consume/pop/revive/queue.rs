@@ -10,6 +10,7 @@ use store::{All, Queue, ReadRequest, ReadResult, Store};
 
 use super::open::{Expired, OpenCheckPoints};
 use super::owned::OwnedCheckpoints;
+use super::reordering::Reordering;
 use super::retry::{Retried, Retry};
 use crate::base::message::properties::Known;
 use crate::base::names;
@@ -59,6 +60,8 @@ pub(crate) struct Tools<'a> {
     pub(crate) gives_up: bool,
     /// This turn reads at least so many of the resets of this run.
     pub(crate) resets: u64,
+    /// The timer's state at the start of this turn.
+    pub(crate) reordering: Reordering,
     /// Topics and groups with messages to deliver again.
     pub(crate) revived: HashSet<(String, String)>,
 }
@@ -82,8 +85,13 @@ impl ReviveQueue {
     /// `settled` and is due by then is in the queue, and so is every one from before `now` that bypasses the timer. Both
     /// are in ms since the epoch.
     pub(crate) fn turn(&mut self, settled: i64, now: i64, tools: &mut Tools<'_>) {
+        let first_new = self.next;
         self.read(tools);
-        self.revive_all(&self.open.expired(settled), tools);
+        // The checkpoint of a new acknowledgement may have been postponed during this turn.
+        if !tools.reordering.has_postponed_records {
+            self.open.early_acks.forget_before(first_new);
+        }
+        self.revive_all(&self.open.expired(settled, tools.reordering), tools);
         // The timer moves in ticks of up to a second.
         let known = self.open.overdue(now).filter_map(|(at, point)| Some((at, acknowledged(tools.popper, point)?)));
         let mut overdue = Vec::new();
@@ -187,7 +195,7 @@ impl ReviveQueue {
             },
             Some(ACK | BATCH_ACK) => match fastjson::from_slice(body) {
                 Ok(ack) => {
-                    self.open.ack(&ack, own);
+                    self.open.ack(record.queue_offset(), &ack, own, tools.reordering);
                     self.owned.ack(&ack, own);
                 }
                 Err(error) => self.skip(record, &error),

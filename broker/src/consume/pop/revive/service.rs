@@ -8,6 +8,7 @@ use workers::{Periodic, Runner, Worker};
 
 use super::open::ACK_GRACE_MILLIS;
 use super::queue::{ReviveQueue, Tools};
+use super::reordering::Reordering;
 use super::retry::Retry;
 use store::Store;
 
@@ -106,6 +107,7 @@ impl ReviveService {
             retry: Retry::new(self.tables.clone(), store.clone(), self.forwarder.clone(), self.escape.clone()),
             gives_up: false,
             resets: 0,
+            reordering: Reordering::observe(store, &self.timer),
             revived: HashSet::new(),
         };
         let interval = || {
@@ -141,6 +143,7 @@ impl ReviveService {
             return;
         }
         let settled = self.timer.done_until().min(now);
+        tools.reordering = Reordering::observe(&self.store, &self.timer);
         if !self.catches_up() {
             return;
         }

@@ -24,7 +24,6 @@ use remoting::header::{DEAD_REPLICAS, DISK_SLOW, DISK_STALLED, Empty};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::tls::Tls;
 use rustix::process::{Resource, getrlimit};
-use store::record::RecordView;
 use store::{DiskState, FileKind, Repair, Store, disk};
 
 use crate::access::users::Users;
@@ -203,7 +202,7 @@ impl RuntimeInfo {
         }
         table.add("remainHowManyDataToFlush", human(log.end.saturating_sub(self.store.flushed().get())));
         table.add("dispatchBehindBytes", log.end.saturating_sub(self.store.dispatched()));
-        table.add("earliestMessageTimeStamp", self.earliest(log.start));
+        table.add("earliestMessageTimeStamp", self.store.first_local_store_time().unwrap_or(-1));
         let mut least = f64::MAX;
         for path in config.commit_log_dirs() {
             let ratio = used(&path);
@@ -285,13 +284,6 @@ impl RuntimeInfo {
             missing_files: findings.iter().filter(|finding| finding.repair == Repair::FileMissing).count() as u64,
         };
         serde_json::to_string(&report).ok()
-    }
-
-    /// Store time of the first message in the log, -1 when there is none.
-    fn earliest(&self, start: u64) -> i64 {
-        let record = self.store.record(start).ok();
-        let view = record.as_deref().and_then(|record| RecordView::parse(record).ok());
-        view.map_or(-1, |view| view.store_timestamp())
     }
 
     /// The delivery offset and the maximum offset of each delay level.
