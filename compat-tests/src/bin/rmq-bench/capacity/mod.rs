@@ -1,9 +1,8 @@
-//! `cargo xtask bench capacity`: the highest rate with low latency, and its cost. The servers and the tables are those of
+//! `cargo xtask bench capacity`: the saturated rate or a given one, and its cost. The servers and the tables are those of
 //! `steady`, and the load generator is that of `mqadmin bench`. `docs/internals/benchmarks.md` has the method.
 
 mod group_driver;
 mod measurement;
-mod search;
 mod testbed;
 
 use std::fs;
@@ -24,14 +23,7 @@ use crate::warm::Filler;
 
 type Error = Box<dyn std::error::Error>;
 
-const SUMMARY_METRICS: [Metric; 6] = [
-    Metric::Rate,
-    Metric::MasterCpuUs,
-    Metric::ReplicaCpuUs,
-    Metric::SaturatedRate,
-    Metric::SaturatedMasterCpuUs,
-    Metric::SaturatedReplicaCpuUs,
-];
+const SUMMARY_METRICS: [Metric; 3] = [Metric::Rate, Metric::MasterCpuUs, Metric::ReplicaCpuUs];
 
 #[derive(StructOpt)]
 pub(crate) struct Options {
@@ -43,13 +35,10 @@ pub(crate) struct Options {
     /// Rounds of each layout and server
     #[structopt(long, default_value = "3", parse(try_from_str = parse_positive))]
     rounds: NonZeroU32,
-    /// Seconds of the saturated load, and of each rate
+    /// Seconds of a measurement
     #[structopt(long = "secs", value_name = "SECS", default_value = "5", parse(try_from_str = parse_seconds))]
     step: Duration,
-    /// The maximum number of rates that a search tries; 0 measures only the saturated load
-    #[structopt(long, default_value = "5")]
-    steps: u8,
-    /// Measure only this many messages per second, without the saturated load and the search
+    /// Measure this many messages per second instead of the saturated load
     #[structopt(long, parse(try_from_str = parse_positive))]
     rate: Option<NonZeroU32>,
     /// Seconds of warm-up for FerroMQ and the floor, in each round
