@@ -51,3 +51,4 @@ mod tier;
 mod transaction_checks;
 mod truncation;
 mod users;
+mod wide_cluster;
