@@ -1,7 +1,8 @@
 //! Heartbeat and NotifyClientTermination: registers clients with brokers, and unregisters them.
 //!
-//! A client is registered with the broker in this process, or without one with every broker of its topics, and with any
-//! other broker from its first use on. Each of its heartbeats is forwarded to all of them.
+//! A client is registered with the broker in this process, or without one with the brokers of its topics, and with any
+//! other broker from its first use on. Each of its heartbeats is forwarded to all of them. Only few of a topic's brokers
+//! list a producer that cannot have transactions there.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,8 +19,9 @@ use tokio::time::{Instant, timeout};
 use super::relay::Relay;
 use super::sessions::{Link, Membership, Profile, Session};
 use super::{Service, lite, millis, sdk_workarounds, validate};
-use crate::backend::{Access, Broker, MissingStream, TopicRoute};
+use crate::backend::{Access, Broker, MissingStream, TopicRoute, TopicType};
 use crate::proto::{ClientType, Code, Resource, Status};
+use crate::remote::brokers_that_list;
 use crate::remote::pop::confirming;
 use crate::{Caller, Error, proto};
 
@@ -165,7 +167,10 @@ impl Service {
             // has only one.
             let is_linked = |route: &Arc<TopicRoute>| serves_all_brokers || route.brokers.len() == 1;
             let Some(route) = self.backend.route(topic).await.ok().filter(is_linked) else { continue };
-            for name in route.brokers.iter().map(|broker| &broker.name) {
+            let names = route.brokers.iter().map(|broker| &broker.name);
+            let may_be_called =
+                profile.subscribes_to(topic) || self.check_message_type(&route, TopicType::Transaction).is_ok();
+            for name in if may_be_called { names.collect() } else { brokers_that_list(&session.id, names) } {
                 if seen.insert(name.clone())
                     && let Ok(broker) = self.backend.broker(name, topic).await
                     && self.link(caller, session, &broker).is_err()

@@ -1,5 +1,6 @@
 //! The proxy in front of a name server and brokers.
 
+mod connections;
 mod gateway;
 mod layouts;
 mod process;

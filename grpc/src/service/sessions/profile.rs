@@ -72,6 +72,10 @@ impl Profile {
         self.topics.iter().chain(self.subscriptions().map(|subscription| &subscription.topic)).map(String::as_str)
     }
 
+    pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
+        self.subscriptions().any(|subscription| subscription.topic == topic)
+    }
+
     /// The permissions for registering with this profile.
     pub(crate) fn needs(&self) -> Vec<Need<'_>> {
         let need = |kind, name, actions| Need { kind, name: Some(name), actions };
