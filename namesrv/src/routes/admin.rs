@@ -15,24 +15,22 @@ impl Routes {
     /// number of topics.
     pub(crate) fn wipe_write_perm(&self, broker: &str) -> usize {
         let members = self.writer.lock();
-        self.wipe_write(&members, broker)
+        members.wipe_write(broker)
     }
 
     /// Gives all topics of a broker read and write permission; returns the number of topics.
     pub(crate) fn add_write_perm(&self, broker: &str) -> usize {
         let members = self.writer.lock();
-        self.set_perm(&members, broker, |_| PERM_READ | PERM_WRITE)
+        members.set_perm(broker, |_| PERM_READ | PERM_WRITE)
     }
 
     /// Removes a topic until the next registration of a broker that has it.
     pub(crate) fn delete_topic(&self, topic: &str) {
         let mut members = self.writer.lock();
-        let Some(entry) = self.topics.remove(topic) else { return };
-        for (broker, _) in entry.queues() {
-            members.remove(&broker, topic);
+        if members.remove_topic(&self.topics, topic).is_some() {
+            self.remove_mapping(&mut members, topic);
+            self.live.forget_all(None);
         }
-        self.remove_mapping(&mut members, topic);
-        self.live.forget_all(None);
     }
 
     /// Removes the queues of a topic on the brokers of a cluster.
@@ -66,12 +64,11 @@ impl Routes {
                 break;
             }
             let broker = queue.broker_name.as_str();
-            if self.lacks_room(&members, broker, topic) {
+            if members.lacks_room(broker, topic) {
                 tracing::warn!(topic, broker, "topic not registered: the name server has no room for more topics");
                 return Err(Refused::Topics(1));
             }
-            let name = self.topics.put_queues(topic, &broker.into(), BrokerQueues::from(&queue));
-            members.add(broker, name);
+            members.put(&self.topics, &broker.into(), topic, BrokerQueues::from(&queue));
         }
         self.live.forget_all(None);
         Ok(())

@@ -58,7 +58,8 @@ impl Routes {
     /// Returns whether the topic's route lacks the master of a group that elects one. Such a group has an epoch.
     pub(crate) fn lacks_elected_master(&self, topic: &str, listener: Listener<'_>) -> bool {
         let brokers = self.brokers.load();
-        let has_topic = |name: &&String| self.topics.queues_on(topic, name).is_some();
+        let has_topic =
+            |name: &&String| self.topics.find(topic).is_some_and(|it| it.has_broker(|broker| broker == *name));
         brokers.masterless().iter().filter(has_topic).filter_map(|name| brokers.by_name.get(name)).any(|group| {
             let mut members =
                 group.addrs.values().filter_map(|addr| self.live.find(&Instance::new(&group.cluster, addr)));

@@ -133,8 +133,7 @@ impl Routes {
 
     /// Removes a topic of a broker, and the topic's mapping with the last one.
     fn remove_queue(&self, members: &mut Members, broker: &str, topic: &str) {
-        members.remove(broker, topic);
-        if self.topics.remove_queues(topic, broker) == Some(Removed::Topic) {
+        if members.remove(&self.topics, broker, topic) == Some(Removed::Topic) {
             self.remove_mapping(members, topic);
         }
     }

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::brokers::{Broker, Brokers, Instance, MASTER_ID};
 use super::live::{Claim, DEFAULT_TIMEOUT_MILLIS, Fingerprint, Link, LiveBroker};
-use super::members::{Members, mapping_bytes, topic_bytes};
+use super::members::{Members, mapping_bytes};
 use super::topics::BrokerQueues;
 use super::{ExtraAddresses, MinIdChange, Routes};
 
@@ -232,7 +232,7 @@ impl Routes {
             }
             let name = Arc::from(registration.name);
             for config in wrapper.topic_config_table.values() {
-                if self.lacks_room(&members, registration.name, &config.topic_name) {
+                if members.lacks_room(registration.name, &config.topic_name) {
                     left_out += 1;
                     continue;
                 }
@@ -298,11 +298,6 @@ impl Routes {
         self.live.count().max(addresses).max(names) >= self.limits.brokers
     }
 
-    /// Whether the broker does not have this topic, and there is no room for it.
-    pub(super) fn lacks_room(&self, members: &Members, broker: &str, topic: &str) -> bool {
-        !members.has_room(topic_bytes(broker, topic)) && self.topics.queues_on(topic, broker).is_none()
-    }
-
     /// Builds the answer to a registration.
     fn registered(&self, registration: &Registration<'_>, brokers: &Brokers) -> Registered {
         let master = brokers.by_name.get(registration.name).and_then(|broker| broker.addrs.get(&MASTER_ID));
@@ -329,11 +324,8 @@ impl Routes {
             write_queue_nums: config.write_queue_nums,
             topic_sys_flag: config.topic_sys_flag,
         };
-        let known = self.topics.queues_on(&config.topic_name, broker);
-        if known.is_none_or(|known| overwrite && known != queues) {
-            members.add(broker, self.topics.put_queues(&config.topic_name, broker, queues));
-        }
-        known.is_none()
+        let name = &config.topic_name;
+        (overwrite || !members.has(broker, name)) && members.put(&self.topics, broker, name, queues)
     }
 
     /// Removes the broker's topics that are not in `names`. Returns true if any was removed.

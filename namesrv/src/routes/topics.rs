@@ -1,7 +1,7 @@
 //! The queues of every topic, in a sharded map.
 //!
-//! A change of one broker's queues is one operation on the topic's own map, so its cost does not depend on the number of
-//! brokers. Only adding or removing a topic takes a shard's lock exclusively.
+//! A change of one broker's queues is one access to a known slot of the topic, so its cost does not depend on the number
+//! of brokers. Only adding or removing a topic takes a shard's lock exclusively.
 //!
 //! A topic holds its encoded answers. A writer changes the queues and then drops the answers, and a reader takes the
 //! answers before it reads the queues. So no answer outlives the queues from which it was encoded.
@@ -15,17 +15,22 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use remoting::body::route::QueueData;
+use slab::Slab;
 
 const SHARDS: usize = 64;
 
 /// A registered topic.
-#[derive(Default)]
 pub(crate) struct Topic {
-    /// The queues by broker name. The map is empty only while the topic is being removed.
-    queues: RwLock<HashMap<Arc<str>, BrokerQueues>>,
+    pub(super) name: Arc<str>,
+    /// The queues of each broker name. The slab is empty only while the topic is being removed.
+    queues: RwLock<Slab<(Arc<str>, BrokerQueues)>>,
     /// The cached routes.
     answers: Mutex<Option<Arc<Answers>>>,
 }
+
+/// The position of one broker name's queues in their [`Topic`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Slot(usize);
 
 /// The queues of a topic on one broker name. The fields are those of [`QueueData`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,19 +120,20 @@ fn length(answer: &Option<Bytes>) -> u64 {
 impl Topic {
     /// Returns the queues of each broker name, ascending by name.
     pub(super) fn queues(&self) -> Vec<(Arc<str>, BrokerQueues)> {
-        let mut all = Vec::from_iter(self.queues.read().iter().map(|(broker, queues)| (broker.clone(), *queues)));
+        let mut all = Vec::from_iter(self.queues.read().iter().map(|(_, entry)| entry.clone()));
         all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         all
     }
 
     /// Returns whether one of the topic's broker names meets a condition.
     pub(super) fn has_broker(&self, condition: impl Fn(&str) -> bool) -> bool {
-        self.queues.read().keys().any(|broker| condition(broker))
+        self.queues.read().iter().any(|(_, (broker, _))| condition(broker))
     }
 
     /// Returns the flags that the topic has on its first broker.
     pub(super) fn flags(&self) -> i32 {
-        self.queues.read().iter().min_by_key(|(broker, _)| *broker).map_or(0, |(_, queues)| queues.topic_sys_flag)
+        let all = self.queues.read();
+        all.iter().min_by_key(|(_, (broker, _))| broker).map_or(0, |(_, (_, queues))| queues.topic_sys_flag)
     }
 
     /// Returns the cached answers for a key, in place of those for another key.
@@ -137,7 +143,15 @@ impl Topic {
         answers.get_or_insert_with(|| Arc::new(Answers::new(key, cached.clone()))).clone()
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut HashMap<Arc<str>, BrokerQueues>) -> T) -> T {
+    pub(super) fn queues_in(&self, slot: Slot) -> BrokerQueues {
+        self.queues.read()[slot.0].1
+    }
+
+    pub(super) fn set_queues(&self, slot: Slot, queues: BrokerQueues) {
+        self.change(|all| all[slot.0].1 = queues);
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Slab<(Arc<str>, BrokerQueues)>) -> T) -> T {
         let result = change(&mut self.queues.write());
         *self.answers.lock() = None;
         result
@@ -174,40 +188,38 @@ impl Topics {
         self.shard(topic).read().get(topic).cloned()
     }
 
-    /// Returns the queues of a topic on one broker name.
-    pub(super) fn queues_on(&self, topic: &str, broker: &str) -> Option<BrokerQueues> {
-        self.shard(topic).read().get(topic)?.queues.read().get(broker).copied()
-    }
-
-    /// Sets the queues of one broker name; returns the topic's shared name. Writers are serialized by the caller.
-    pub(super) fn put_queues(&self, topic: &str, broker: &Arc<str>, queues: BrokerQueues) -> Arc<str> {
-        let shard = self.shard(topic);
-        if let Some((name, entry)) = shard.read().get_key_value(topic) {
-            entry.change(|all| all.insert(broker.clone(), queues));
-            return name.clone();
+    /// Adds the queues of a broker name that does not have the topic yet. Writers are serialized by the caller.
+    pub(super) fn add_queues(&self, topic: &str, broker: &Arc<str>, queues: BrokerQueues) -> (Arc<Topic>, Slot) {
+        if let Some(entry) = self.find(topic) {
+            let slot = Slot(entry.change(|all| all.insert((broker.clone(), queues))));
+            return (entry, slot);
         }
-        let name: Arc<str> = topic.into();
-        let entry = Topic { queues: RwLock::new([(broker.clone(), queues)].into()), ..Topic::default() };
-        shard.write().insert(name.clone(), Arc::new(entry));
-        name
+        let mut all = Slab::with_capacity(1);
+        let slot = Slot(all.insert((broker.clone(), queues)));
+        let entry = Arc::new(Topic { name: topic.into(), queues: RwLock::new(all), answers: Mutex::default() });
+        self.shard(topic).write().insert(entry.name.clone(), entry.clone());
+        (entry, slot)
     }
 
-    /// Removes the queues of one broker name, and the topic if no queues remain. Returns `None` if the broker did not have
-    /// the topic.
-    pub(super) fn remove_queues(&self, topic: &str, broker: &str) -> Option<Removed> {
-        let remaining = self.find(topic)?.change(|all| {
-            all.remove(broker)?;
+    /// Removes the queues of one broker name, and the topic if no queues remain. It calls `moved` for each broker name that
+    /// gets another slot.
+    pub(super) fn remove_queues(&self, topic: &Topic, slot: Slot, mut moved: impl FnMut(&str, Slot)) -> Removed {
+        let remaining = topic.change(|all| {
+            all.remove(slot.0);
             // The memory limit counts only the entries.
             if all.len() < all.capacity() / 4 {
-                all.shrink_to_fit();
+                all.compact(|(broker, _), _, to| {
+                    moved(broker, Slot(to));
+                    true
+                });
             }
-            Some(all.len())
-        })?;
+            all.len()
+        });
         if remaining > 0 {
-            return Some(Removed::Queues);
+            return Removed::Queues;
         }
-        self.remove(topic);
-        Some(Removed::Topic)
+        self.remove(&topic.name);
+        Removed::Topic
     }
 
     /// Removes a topic.

@@ -4,12 +4,8 @@
 //! broker are indexed, so each removal is applied at once and cannot affect a later registration.
 
 use std::collections::HashSet;
-use std::sync::Arc;
-
-use remoting::body::topic::PERM_WRITE;
 
 use super::brokers::{Instance, MASTER_ID};
-use super::topics::BrokerQueues;
 use super::{Members, MinIdChange, Routes};
 
 impl Routes {
@@ -114,16 +110,14 @@ impl Routes {
         if addrs.is_empty() {
             brokers.remove(name);
             self.publish(brokers.edit());
-            let topics: Vec<Arc<str>> = members.of(name).cloned().collect();
-            for topic in &topics {
-                self.remove_queue(members, name, topic);
+            for topic in members.remove_broker(&self.topics, name) {
+                self.remove_mapping(members, &topic);
             }
-            members.forget(name);
             tracing::info!(broker = name, "broker name removed: its last instance has left");
         } else if acting_master && !addrs.contains_key(&MASTER_ID) {
             // No broker of the name accepts messages until a master is back; the slave with the minimum id may
             // act as master for reads.
-            self.wipe_write(members, name);
+            members.wipe_write(name);
         }
         let notify = notify && was_least && acting_master && !addrs.is_empty();
         self.publish(brokers);
@@ -131,21 +125,5 @@ impl Routes {
             let offline_addr = Some(instance.addr.clone());
             (self.min_id_changed)(MinIdChange { addrs, offline_addr, ha_addr: None });
         }
-    }
-
-    /// Removes write permission from every topic of a broker name; returns the number of topics.
-    pub(super) fn wipe_write(&self, members: &Members, name: &str) -> usize {
-        self.set_perm(members, name, |perm| perm & !PERM_WRITE)
-    }
-
-    /// Changes the permission of every topic of a broker name; returns the number of topics.
-    pub(super) fn set_perm(&self, members: &Members, name: &str, perm: impl Fn(i32) -> i32) -> usize {
-        let broker = Arc::from(name);
-        for topic in members.of(name) {
-            if let Some(queues) = self.topics.queues_on(topic, name).filter(|queues| perm(queues.perm) != queues.perm) {
-                self.topics.put_queues(topic, &broker, BrokerQueues { perm: perm(queues.perm), ..queues });
-            }
-        }
-        members.of(name).count()
     }
 }
