@@ -42,7 +42,7 @@ use structopt::StructOpt;
 #[derive(StructOpt)]
 #[structopt(name = "rmq-bench", about = "Load generator, and a comparison with the Java broker")]
 enum Command {
-    /// Find the highest rate that a broker or a replica group sustains with low latency, and its CPU time
+    /// Measure the saturated rate of a broker or a replica group, and its CPU time
     Capacity(capacity::Options),
     /// Run FerroMQ and the Java broker in turn and print the results side by side
     Compare(compare::Options),

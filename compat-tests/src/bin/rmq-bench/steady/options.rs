@@ -129,7 +129,7 @@ impl ServerOptions {
 fn parse_load(name: &str) -> Result<Load, String> {
     let load = LOADS.into_iter().find(|load| load.name == name);
     let names = LOADS.map(|load| load.name).join(", ");
-    load.ok_or_else(|| format!("the loads are {names}; the command `capacity` finds the highest rate"))
+    load.ok_or_else(|| format!("the loads are {names}; the command `capacity` measures saturation"))
 }
 
 fn parse_server(name: &str) -> Result<Contender, String> {
