@@ -35,7 +35,7 @@
 //! The thread that ends a durable wait also sends the response or the replica's report (`workers::inline`), because a
 //! wakeup costs more than the write. It runs at most four such tasks, and they must never block until a flush. While
 //! the log grows slowly, its pages are prepared without read-ahead, and with `SYNC_FLUSH` their zeros are written in
-//! advance (`commitlog/prepare.rs`).
+//! advance (`commitlog/prepare.rs`). Large appends bypass the mapping.
 
 pub mod abort;
 mod background;

@@ -86,6 +86,7 @@ fn the_process_continues_with_a_damaged_file() {
     a_file_system_that_cannot_reserve();
     a_disk_that_is_full_at_the_start();
     a_log_file_that_is_written();
+    a_log_file_that_gets_a_large_append();
     a_log_file_that_is_read();
     a_log_file_that_is_copied();
     a_queue_file();
@@ -115,6 +116,17 @@ fn a_log_file_that_is_written() {
     // The error of the start names the file.
     let error = dir.try_open().map(drop).unwrap_err().to_string();
     assert!(error.contains(last.to_str().unwrap()), "{error}");
+}
+
+fn a_log_file_that_gets_a_large_append() {
+    let dir = Dir::new().with(QUIET);
+    let store = dir.open();
+    let end = send(&store, "T", 0, "key", &[b'x'; 10_000]).end;
+    cut(&dir.log_file(0), 8192);
+    let error = store.append(&store.queue_or_create("T", 0), &message(b"", &[b'x'; 40_000])).unwrap_err();
+    assert!(matches!(error, AppendError::NotWritable("the last file of the log is damaged")), "{error}");
+    assert_eq!((store.wrote().get(), dir.log_file(0).metadata().unwrap().len()), (end, 8192));
+    store.close();
 }
 
 fn a_log_file_that_is_read() {

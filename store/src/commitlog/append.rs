@@ -369,6 +369,7 @@ impl CommitLog {
         // Stored after the watermark moved: a reader that loads this first and then the watermark finds the record
         // below the watermark.
         self.last_timestamp.store(appended.store_timestamp, Ordering::Release);
+        self.next.count_append(appended.end - appended.phys_offset);
         self.next.passed(appended.end);
         self.flush_bell.passed(appended.end);
     }

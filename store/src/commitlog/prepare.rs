@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use config::FlushDiskType;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::CommitLog;
 use crate::error::{StoreError, io_error};
 use crate::failpoint::{self, Point};
-use crate::segment::Segment;
+use crate::segment::{LARGE_APPEND_BYTES, Segment};
 use crate::wakeup::Wakeup;
 
 /// Pages are faulted in by steps, each of which lasts the writer for about this time. The kernel would write back pages
@@ -32,10 +32,27 @@ fn next_step(step: u64, written: u64, elapsed: Duration) -> u64 {
     (wanted as u64).min(step + written).clamp(MIN_STEP_BYTES, MAX_STEP_BYTES)
 }
 
+/// Whether the next appends gain from prepared pages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pages {
+    Needed,
+    Unneeded,
+}
+
+impl Pages {
+    /// A slow log always needs its pages, because their zeros save commits of the file system's journal.
+    fn after(step: u64, written: u64, large_append_bytes: u64) -> Pages {
+        let is_mostly_large = large_append_bytes > written / 4 * 3;
+        if step > MAX_SLOW_STEP_BYTES && is_mostly_large { Pages::Unneeded } else { Pages::Needed }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Prepared {
     slot: Mutex<Slot>,
     wakeup: Wakeup,
+    /// The bytes of large appends since the last step. Such appends are faster without prepared pages.
+    large_append_bytes: AtomicU64,
     pub(super) flush_type: Option<FlushDiskType>,
 }
 
@@ -54,6 +71,14 @@ impl Prepared {
     #[inline]
     pub(super) fn passed(&self, offset: u64) {
         self.wakeup.passed(offset);
+    }
+
+    /// The appender calls this before [`Prepared::passed`].
+    #[inline]
+    pub(super) fn count_append(&self, len: u64) {
+        if LARGE_APPEND_BYTES.contains(&(len as usize)) {
+            self.large_append_bytes.fetch_add(len, Ordering::Relaxed);
+        }
     }
 
     /// Returns the file that starts at `base`: the prepared one, or the result of `make`. The prepare thread does
@@ -78,16 +103,19 @@ impl CommitLog {
         let opened_at = self.opened_at.load(Ordering::Relaxed);
         self.next.wakeup.wait(opened_at + 1, None, || self.wrote.get());
         let (mut step, mut offset, mut time) = (MIN_STEP_BYTES, self.wrote.get(), Instant::now());
-        while let Some(wake_at) = self.prepare_once(step) {
+        let mut pages = Pages::Needed;
+        while let Some(wake_at) = self.prepare_once(step, pages) {
             self.next.wakeup.wait(wake_at, None, || self.wrote.get());
             let (wrote, now) = (self.wrote.get(), Instant::now());
-            step = next_step(step, wrote.saturating_sub(offset), now - time);
+            let written = wrote.saturating_sub(offset);
+            step = next_step(step, written, now - time);
+            pages = Pages::after(step, written, self.next.large_append_bytes.swap(0, Ordering::Relaxed));
             (offset, time) = (wrote, now);
         }
     }
 
     /// Returns the log offset at which the next work begins; `None` when stopped.
-    fn prepare_once(&self, step: u64) -> Option<u64> {
+    fn prepare_once(&self, step: u64, pages: Pages) -> Option<u64> {
         let wrote = self.wrote.get();
         let Some(current) = self.segments.last() else {
             // A log that never had a record: the wake was the stop, or the first file is about to appear.
@@ -101,7 +129,9 @@ impl CommitLog {
         if from < to {
             slot.present = to;
             drop(slot);
-            self.prefault(&current, (from - base) as usize..(to - base) as usize, step);
+            if pages == Pages::Needed {
+                self.prefault(&current, (from - base) as usize..(to - base) as usize, step);
+            }
             slot = self.next.slot.lock();
         }
         if slot.stopped {
@@ -174,6 +204,13 @@ impl CommitLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_fast_log_of_large_appends_needs_no_pages() {
+        assert_eq!(Pages::after(MAX_STEP_BYTES, 1000, 900), Pages::Unneeded);
+        assert_eq!(Pages::after(MAX_STEP_BYTES, 1000, 500), Pages::Needed);
+        assert_eq!(Pages::after(MAX_SLOW_STEP_BYTES, 1000, 1000), Pages::Needed);
+    }
 
     #[test]
     fn the_step_follows_the_write_rate_and_ignores_a_short_burst() {

@@ -26,6 +26,10 @@ const CLOSING: usize = 4096;
 /// A shorter flush leaves its pages mapped, because the next reader's fault would cost more than is saved.
 const MIN_UNMAPPED_BYTES: usize = 32 << 10;
 
+/// An append of such a size is a system call. The kernel then creates large folios and does not zero them, which halves
+/// its work per byte. The upper limit bounds the memory for the copy.
+pub(crate) const LARGE_APPEND_BYTES: Range<usize> = 32 << 10..8 << 20;
+
 /// The base of [`Segment::in_memory`].
 pub(super) const MEMORY_BASE: u64 = 1 << 62;
 
@@ -459,12 +463,21 @@ impl SegmentWriter {
         let free = unsafe { std::slice::from_raw_parts_mut(file.pointer().add(self.at), len) };
         failpoint::hit(Point::AppendRecord)?;
         let faults = fault::faults();
-        let result = fill(free);
-        if fault::faults() != 0 && (fault::faults() != faults || self.segment.is_damaged()) {
-            // The bytes behind the last record are zero.
-            free.fill(0);
-            return Err(io::Error::other("a part of a mapped file could not be read or written"));
-        }
+        let result = if LARGE_APPEND_BYTES.contains(&len) {
+            let mut bytes = vec![0; len];
+            let result = fill(&mut bytes);
+            // Unlike the mapping, a system call would extend a file that was cut short.
+            file.check().and_then(|()| file.write(self.at, &bytes)).map(|()| result)
+        } else {
+            Ok(fill(free))
+        };
+        let has_faulted = fault::faults() != 0 && (fault::faults() != faults || self.segment.is_damaged());
+        let result = match has_faulted {
+            true => Err(io::Error::other("a part of a mapped file could not be read or written")),
+            false => result,
+        };
+        // The bytes behind the last record are zero.
+        let result = result.inspect_err(|_| free.fill(0))?;
         failpoint::end_with(Point::AppendHalf, || free[len / 2..].fill(0));
         failpoint::pass(Point::AppendBytes);
         self.at += len;

@@ -231,12 +231,18 @@ impl FileMap {
         write_again(&self.file, from as u64, to.min(self.len()).saturating_sub(from) as u64)
     }
 
-    /// Writes bytes with a system call and fsyncs them. The file keeps its modification time, which retention goes by.
-    pub(super) fn overwrite(&self, at: usize, bytes: &[u8]) -> io::Result<()> {
-        let modified = self.file.metadata()?.modified()?;
+    /// Writes bytes with a system call.
+    pub(super) fn write(&self, at: usize, bytes: &[u8]) -> io::Result<()> {
         let start = at as u64;
         self.file.write_all_at(bytes, start)?;
         failpoint::tell(Event::Written(&self.file, start, start + bytes.len() as u64));
+        Ok(())
+    }
+
+    /// Writes bytes with a system call and fsyncs them. The file keeps its modification time, which retention goes by.
+    pub(super) fn overwrite(&self, at: usize, bytes: &[u8]) -> io::Result<()> {
+        let modified = self.file.metadata()?.modified()?;
+        self.write(at, bytes)?;
         self.file.set_modified(modified)?;
         self.sync_all()
     }

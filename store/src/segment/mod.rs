@@ -27,7 +27,7 @@ mod slice;
 mod stage;
 
 pub use append::Segment;
-pub(crate) use append::SegmentWriter;
+pub(crate) use append::{LARGE_APPEND_BYTES, SegmentWriter};
 pub use cells::Cells;
 pub(crate) use cold_pages::ColdPages;
 pub(crate) use fault::newly_damaged;

@@ -52,8 +52,8 @@ fn life(dir: &Dir, name: &str, sync: bool, random: &mut Random) -> Loss {
     let wanted = random.below(160) as usize;
     let closes = random.below(6) == 0;
     let seed = random.next();
-    // The properties take a few bytes or more than a page.
-    let padding = [0, 6000][random.below(2) as usize];
+    // The properties take a few bytes or more than a page. The largest batches are written with a system call.
+    let padding = [0, 6000, 11_000][random.below(3) as usize];
     let load =
         Load { name, threads: 2, queues: 2, count: 70, more_keys: 1, padding, sync, stop: &stop, report: &report };
     let loss = std::thread::scope(|scope| {
