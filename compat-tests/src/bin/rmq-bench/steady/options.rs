@@ -36,9 +36,6 @@ pub(crate) struct Options {
     /// Messages per second, instead of each load's own rate
     #[structopt(long, parse(try_from_str = parse_positive))]
     rate: Option<NonZeroU32>,
-    /// Scripts for 0.5.0 may pass this option, which affects none of these loads
-    #[structopt(long = "max-rate", hidden = true, parse(try_from_str = parse_positive))]
-    _max_rate: Option<NonZeroU32>,
     /// GiB of each broker's disk
     #[structopt(long, default_value = "12", parse(try_from_str = parse_positive))]
     pub(super) disk_gib: NonZeroU32,
@@ -161,7 +158,7 @@ mod tests {
     #[test]
     fn rounds_alternate_the_servers_that_can_run_a_load() {
         assert_eq!(
-            plan("--loads sync,grpc --servers floor,kafka,java --rounds 2 --max-rate 9").unwrap(),
+            plan("--loads sync,grpc --servers floor,kafka,java --rounds 2").unwrap(),
             "sync java, sync floor, grpc java, sync floor, sync java, grpc java"
         );
     }
