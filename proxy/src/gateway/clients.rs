@@ -5,18 +5,16 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::ACCESS_KEY;
 use broker::limits::decode_body;
 use broker::names;
 use config::system_names::INNER_PRODUCER_GROUP;
-use grpc::remote::{Link, brokers_that_list};
+use grpc::remote::Link;
 use remoting::body::heartbeat::HeartbeatData;
 use remoting::client::hold;
 use remoting::{Command, Reply, ResponseCode};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
-use super::check_receivers::{ProducerGroup, ReceiverLease};
 use super::session::{Heartbeat, Session};
 use super::{Failure, Gateway, TIMEOUT};
 
@@ -24,11 +22,10 @@ use super::{Failure, Gateway, TIMEOUT};
 const REPETITION_WINDOW: Duration = Duration::from_secs(1);
 /// A slow broker delays the response by at most this, which is less than the client's timeout.
 const MAX_BROADCAST_WAIT: Duration = Duration::from_secs(2);
-/// A slow broker delays a client's first request message by at most this.
-const MAX_REGISTRATION_WAIT: Duration = Duration::from_millis(500);
 
 impl Gateway {
-    /// Registers a client with the brokers that may call it, and with those that list it.
+    /// Registers consumers with the brokers of their topics, and producers with the whole cluster, any of whose brokers
+    /// may have a transaction to check.
     pub(super) async fn heartbeat(&self, session: &Session, request: Command) -> Result<Reply, Failure> {
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&request.body);
         let is_repeated = |last: &Heartbeat| last.hash == hash && last.time.elapsed() < REPETITION_WINDOW;
@@ -42,17 +39,8 @@ impl Gateway {
             return Ok(Reply::ok().field("IS_SUB_CHANGE", true));
         }
         let mut brokers: BTreeSet<String> = session.links().into_keys().collect();
-        let user = request.get(ACCESS_KEY);
-        let names = data.producer_data_set.iter().map(|producer| &producer.group_name);
-        let leases = Vec::from_iter(names.filter(|name| *name != INNER_PRODUCER_GROUP).filter_map(|name| {
-            let group = ProducerGroup { user: user.map(str::to_owned), name: name.clone() };
-            self.check_receivers.acquire(group, session.conn.id())
-        }));
-        if !leases.is_empty() || session.awaits_replies.initialized() {
+        if data.producer_data_set.iter().any(|producer| producer.group_name != INNER_PRODUCER_GROUP) {
             brokers.extend(self.cluster_brokers().await?);
-        }
-        for topic in session.sent_topics() {
-            brokers.extend(brokers_that_list(&data.client_id, self.brokers_of(&topic).await));
         }
         let mut groups = HashMap::new();
         for consumer in &data.consumer_data_set {
@@ -73,39 +61,17 @@ impl Gateway {
         for broker in brokers {
             links.extend(session.link(&broker).await.ok());
         }
-        session.introduction.keep_membership(&request);
-        let group_bytes: usize = groups.iter().map(|(group, brokers)| group.len() + (brokers.len() + 2) * 64).sum();
-        let lease_bytes: usize = leases.iter().map(ReceiverLease::size).sum();
-        let held = hold(group_bytes + lease_bytes);
-        let (groups, leases) = if held.is_some() { (groups, leases) } else { Default::default() };
+        let bytes = groups.iter().map(|(group, brokers)| group.len() + (brokers.len() + 2) * 64).sum();
+        let held = hold(bytes);
+        let groups = if held.is_some() { groups } else { HashMap::new() };
         // A broker's notice of the new member must find the groups.
         let time = Instant::now();
-        *session.heartbeat.lock() = Some(Heartbeat { hash: 0, time, groups, leases, _held: held });
+        *session.heartbeat.lock() = Some(Heartbeat { hash: 0, time, groups, _held: held });
         let reply = broadcast(links, request).await;
-        if let Some(last) = session.heartbeat.lock().as_mut().filter(|last| last.time == time) {
-            match ResponseCode(reply.code) {
-                ResponseCode::SUCCESS => last.hash = hash,
-                // The brokers do not accept the user that the client has named.
-                ResponseCode::NO_PERMISSION => last.leases.clear(),
-                _ => {}
-            }
+        if let Some(last) = session.heartbeat.lock().as_mut().filter(|last| last.time == time && reply.code == 0) {
+            last.hash = hash;
         }
         Ok(reply)
-    }
-
-    /// Registers a client with all brokers before its first request message, because any of them may get the reply.
-    pub(super) async fn prepare_for_replies(&self, session: &Session) -> Result<(), Failure> {
-        let register = async || {
-            let mut connections = JoinSet::new();
-            for broker in self.cluster_brokers().await? {
-                let Ok(link) = session.link(&broker).await else { continue };
-                connections.spawn(async move { link.connect(TIMEOUT).await });
-            }
-            _ = timeout(MAX_REGISTRATION_WAIT, async { while connections.join_next().await.is_some() {} }).await;
-            connections.detach_all();
-            Ok(())
-        };
-        session.awaits_replies.get_or_try_init(register).await.copied()
     }
 
     /// Asks a broker of the group's topics, which all its members send heartbeats to.
@@ -143,9 +109,7 @@ impl Session {
     pub(super) async fn unregister(&self, request: Command) -> Reply {
         if let Some(last) = &mut *self.heartbeat.lock() {
             last.hash = 0;
-            last.leases.retain(|lease| request.get("producerGroup") != Some(&lease.group.name));
         }
-        self.introduction.keep_membership(&request);
         broadcast(self.links().into_values().collect(), request).await
     }
 }

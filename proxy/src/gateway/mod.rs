@@ -1,10 +1,9 @@
 //! Serves remoting clients. Routes name the proxy for every broker, and requests go to the broker that they name.
 //!
-//! A client has its own connection to each broker that must know it. So brokers see clients come and go, and reach them
-//! with their own requests, and proxies share no state. Ordinary sends travel on connections that all clients share.
+//! Each client connection has its own connection to each of its brokers. So brokers see clients come and go, and reach
+//! them with their own requests, and proxies share no state.
 
 mod access;
-mod check_receivers;
 mod clients;
 mod message_type;
 mod requests;
@@ -18,7 +17,7 @@ use std::time::Duration;
 use config::{ProxyConfig, environment};
 use grpc::Error;
 use grpc::proto::Code;
-use grpc::remote::{Link, Remote};
+use grpc::remote::Remote;
 use parking_lot::RwLock;
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
@@ -28,8 +27,6 @@ use remoting::{Command, Origin, Reply, RequestCode, ResponseCode};
 use tokio_util::sync::CancellationToken;
 
 use access::Needs;
-use check_receivers::CheckReceivers;
-use message_type::{is_half_message, is_returned, properties_of};
 use requests::{Kind, REQUESTS};
 use session::Session;
 
@@ -52,7 +49,6 @@ pub(crate) struct Gateway {
     users: Arc<Users>,
     /// By connection id.
     sessions: RwLock<HashMap<u64, Arc<Session>>>,
-    check_receivers: Arc<CheckReceivers>,
     stop: CancellationToken,
 }
 
@@ -91,15 +87,7 @@ impl Gateway {
             host if host.contains(':') && !host.starts_with('[') => format!("[{host}]"),
             host => host,
         };
-        Arc::new(Gateway {
-            config,
-            host,
-            remote,
-            users,
-            sessions: RwLock::default(),
-            check_receivers: Arc::default(),
-            stop,
-        })
+        Arc::new(Gateway { config, host, remote, users, sessions: RwLock::default(), stop })
     }
 
     pub(crate) fn router(self: &Arc<Self>) -> Router {
@@ -164,14 +152,11 @@ impl Gateway {
                 _ => self.ask_about_group(session, request).await,
             };
         };
-        let link = match kind {
-            Kind::Send | Kind::Recall => {
-                self.check_message_type(&request).await?;
-                self.link_for_send(session, &request, &broker).await?
-            }
-            _ => session.link(&broker).await?,
-        };
+        if matches!(kind, Kind::Send | Kind::Recall) {
+            self.check_message_type(session, &request, &broker).await?;
+        }
         request.mark_as_forwarded();
+        let link = session.link(&broker).await?;
         if kind == Kind::Poll {
             let time =
                 ["suspendTimeoutMillis", "pollTime"].into_iter().find_map(|name| request.get(name)?.parse().ok());
@@ -187,25 +172,6 @@ impl Gateway {
             reply = reply.field("MSG_REGION", &self.config.region_id).field("TRACE_ON", self.config.trace_on);
         }
         Ok(reply)
-    }
-
-    /// A broker first asks the sender of a half message about its transaction, so that message travels on the client's own
-    /// connection. So does a message that a consumer returns.
-    async fn link_for_send(&self, session: &Session, request: &Command, broker: &str) -> Result<Arc<Link>, Failure> {
-        let topic = topic_of(request).unwrap_or_default();
-        if is_returned(topic) {
-            return Ok(session.link(broker).await?);
-        }
-        session.add_sent_topic(topic);
-        let properties = properties_of(request);
-        if is_half_message(&properties) {
-            session.add_transaction_broker(broker);
-            return Ok(session.link(broker).await?);
-        }
-        if properties.get("REPLY_TO_CLIENT").is_some() {
-            Box::pin(self.prepare_for_replies(session)).await?;
-        }
-        Ok(self.remote.shared_link(broker, session.conn.peer()).await?)
     }
 
     /// The name server's route, with the proxy's address for every broker.

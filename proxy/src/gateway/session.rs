@@ -3,22 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use broker::names::TOPIC_MAX;
 use grpc::Error;
 use grpc::backend::Backend;
 use grpc::remote::{Link, Remote};
 use parking_lot::Mutex;
 use remoting::server::{ConnHandle, Held, Outcome, Router};
-use remoting::{Command, Introduction, Reply, RequestCode, ResponseCode};
-use tokio::sync::OnceCell;
+use remoting::{Command, Reply, RequestCode, ResponseCode};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::TIMEOUT;
-use super::check_receivers::ReceiverLease;
-
-/// The lists of producers may lack a client for its further topics.
-const MAX_SENT_TOPICS: usize = 64;
 
 /// See the module documentation. Its connections to brokers close when it is dropped.
 pub(super) struct Session {
@@ -27,12 +21,6 @@ pub(super) struct Session {
     pub(super) closed: CancellationToken,
     /// The last heartbeat that a broker has accepted.
     pub(super) heartbeat: Mutex<Option<Heartbeat>>,
-    /// A new link starts with the client's last heartbeat.
-    pub(super) introduction: Introduction,
-    /// It is set once the brokers know a client that has sent a request, whose reply may come from any of them.
-    pub(super) awaits_replies: OnceCell<()>,
-    /// The topics to which the client has sent over shared links.
-    sent_topics: Mutex<BTreeSet<String>>,
     remote: Remote,
     links: Mutex<BTreeMap<String, Arc<Link>>>,
     /// The brokers that have half messages of this client.
@@ -46,24 +34,13 @@ pub(super) struct Heartbeat {
     pub(super) time: Instant,
     /// The brokers of each group's topics, in ascending order.
     pub(super) groups: HashMap<String, Vec<String>>,
-    /// The producer groups whose transaction checks the client gets from all brokers.
-    pub(super) leases: Vec<ReceiverLease>,
     pub(super) _held: Option<Held>,
 }
 
 impl Session {
     pub(super) fn new(conn: ConnHandle, remote: Remote, closed: CancellationToken) -> Session {
-        Session {
-            conn,
-            closed,
-            heartbeat: Mutex::default(),
-            introduction: Introduction::default(),
-            awaits_replies: OnceCell::new(),
-            sent_topics: Mutex::default(),
-            remote,
-            links: Mutex::default(),
-            transaction_brokers: Arc::default(),
-        }
+        let (heartbeat, links, transaction_brokers) = Default::default();
+        Session { conn, closed, heartbeat, remote, links, transaction_brokers }
     }
 
     /// The client's connection to a broker. Only names that a name server lists get one.
@@ -72,27 +49,12 @@ impl Session {
             return Ok(link.clone());
         }
         self.remote.broker(broker, "").await?;
-        let create = || {
-            let introduction = Introduction::default();
-            self.introduction.membership().iter().for_each(|request| introduction.keep_membership(request));
-            Arc::new(self.remote.link(broker.into(), self.relay(broker), introduction))
-        };
+        let create = || Arc::new(self.remote.link(broker.into(), self.relay(broker)));
         Ok(self.links.lock().entry(broker.to_owned()).or_insert_with(create).clone())
     }
 
     pub(super) fn links(&self) -> BTreeMap<String, Arc<Link>> {
         self.links.lock().clone()
-    }
-
-    pub(super) fn add_sent_topic(&self, topic: &str) {
-        let mut topics = self.sent_topics.lock();
-        if topics.len() < MAX_SENT_TOPICS && topic.len() <= TOPIC_MAX && !topics.contains(topic) {
-            topics.insert(topic.to_owned());
-        }
-    }
-
-    pub(super) fn sent_topics(&self) -> BTreeSet<String> {
-        self.sent_topics.lock().clone()
     }
 
     pub(super) fn add_transaction_broker(&self, broker: &str) {
