@@ -11,9 +11,10 @@ use std::ops::RangeInclusive;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use tempfile::TempDir;
-use test_support::{FreePort, Process, free_broker_port, wait_for};
+use test_support::{FreePort, Process, free_broker_port, poll, wait_for};
 
 use super::package::{ServerAccount, unit_setting};
 
@@ -25,6 +26,8 @@ const PROGRAMS: [&str; 6] = ["ferromq", "mqadmin", "mqbroker", "mqcontroller", "
 const SCRIPT_SHELL: [&str; 3] = ["timeout", "180", "bash"];
 /// The name of a script that keeps running.
 const RUNNING: &str = "running";
+/// Beside the model tests, the JVM can get a twentieth of a core.
+const MAX_SPRING_STARTUP: Duration = Duration::from_mins(5);
 const PRINTED_LOG_LINES: usize = 15;
 
 /// Small files, and settings with which a busy machine or a nearly full disk changes no response.
@@ -199,7 +202,8 @@ runuser -u ferromq -- test -x \"$program\" || install -m 755 \"$(readlink \"$pro
         let name = format!("terminal-{}", self.processes.len());
         self.spawn(machine, &name, &command);
         wait_for("the banner", || !is_server || self.log(machine, &name).contains("Ctrl-C"));
-        wait_for("Spring's startup", || !command.contains(" -jar ") || self.log(machine, &name).contains(": Started "));
+        let has_started = || !command.contains(" -jar ") || self.log(machine, &name).contains(": Started ");
+        poll(MAX_SPRING_STARTUP, || has_started().then_some(())).expect("Spring's startup");
     }
 
     /// Ends the commands that run in terminals.
