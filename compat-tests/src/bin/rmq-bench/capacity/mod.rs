@@ -27,7 +27,7 @@ const SUMMARY_METRICS: [Metric; 3] = [Metric::Rate, Metric::MasterCpuUs, Metric:
 
 #[derive(StructOpt)]
 pub(crate) struct Options {
-    /// Layouts, separated by commas: single, replicas, secure, pop, shared, grpc [default: all]
+    /// Layouts, separated by commas: defaults, single, replicas, secure, pop, shared, grpc [default: all]
     #[structopt(long, use_delimiter = true, parse(try_from_str = parse_layout))]
     layouts: Vec<Layout>,
     #[structopt(flatten)]

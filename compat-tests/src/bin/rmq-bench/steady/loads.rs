@@ -12,8 +12,8 @@ pub(super) const BACKLOG_TOPIC: &str = "Backlog";
 /// Name and password of the clients of [`Variant::TlsAndAcls`].
 pub(crate) const APPLICATION_USER: (&str, &str) = ("application", "a-password");
 
-const DEFAULTS: Load = Load {
-    name: "defaults",
+const ASYNC: Load = Load {
+    name: "async",
     label: "`ASYNC_FLUSH`",
     rate: 2000,
     groups: 1,
@@ -22,31 +22,35 @@ const DEFAULTS: Load = Load {
     durability: Durability::AsyncFlush,
     variant: Variant::Plain,
 };
+const DEFAULTS: Load =
+    Load { name: "defaults", label: "both with their defaults", durability: Durability::ServerDefault, ..ASYNC };
 const REPLICAS: Load =
-    Load { name: "replicas", label: "three replicas", rate: 500, durability: Durability::ThreeReplicas, ..DEFAULTS };
+    Load { name: "replicas", label: "three replicas", rate: 500, durability: Durability::ThreeReplicas, ..ASYNC };
 const SECURE: Load =
     Load { name: "secure", label: "three replicas, TLS and ACLs", variant: Variant::TlsAndAcls, ..REPLICAS };
 const SECURE_GRPC: Load =
     Load { name: "secure-grpc", label: "three replicas, TLS and ACLs, gRPC", protocol: Protocol::Grpc, ..SECURE };
-const GRPC: Load = Load { name: "grpc", label: "gRPC", rate: 500, protocol: Protocol::Grpc, ..DEFAULTS };
+const GRPC: Load = Load { name: "grpc", label: "gRPC", rate: 500, protocol: Protocol::Grpc, ..ASYNC };
 
-pub(super) const LOADS: [Load; 11] = [
+pub(super) const LOADS: [Load; 12] = [
     DEFAULTS,
-    Load { name: "groups", label: "ten consumer groups", rate: 500, groups: 10, ..DEFAULTS },
-    Load { name: "sync", label: "`SYNC_FLUSH`", rate: 1000, durability: Durability::SyncFlush, ..DEFAULTS },
+    ASYNC,
+    Load { name: "groups", label: "ten consumer groups", rate: 500, groups: 10, ..ASYNC },
+    Load { name: "sync", label: "`SYNC_FLUSH`", rate: 1000, durability: Durability::SyncFlush, ..ASYNC },
     REPLICAS,
     SECURE,
     GRPC,
     SECURE_GRPC,
-    Load { name: "proxy", label: "through `mqproxy`", rate: 500, variant: Variant::Proxy, ..DEFAULTS },
+    Load { name: "proxy", label: "through `mqproxy`", rate: 500, variant: Variant::Proxy, ..ASYNC },
     Load { name: "proxy-grpc", label: "gRPC through `mqproxy`", variant: Variant::Proxy, ..GRPC },
-    Load { name: "backlog", label: "beside a cold backlog", variant: Variant::ColdBacklog, ..DEFAULTS },
-    Load { name: "maintenance", label: "beside background work", variant: Variant::Maintenance, ..DEFAULTS },
+    Load { name: "backlog", label: "beside a cold backlog", variant: Variant::ColdBacklog, ..ASYNC },
+    Load { name: "maintenance", label: "beside background work", variant: Variant::Maintenance, ..ASYNC },
 ];
 
 /// The capacity benchmark measures these layouts.
-pub(crate) const LAYOUTS: [Load; 6] = [
-    Load { name: "single", label: "one broker", ..DEFAULTS },
+pub(crate) const LAYOUTS: [Load; 7] = [
+    DEFAULTS,
+    Load { name: "single", label: "one broker", ..ASYNC },
     REPLICAS,
     SECURE,
     Load { name: "pop", label: "three replicas, TLS and ACLs, pops", consumption: Consumption::Pop, ..SECURE },
@@ -89,6 +93,8 @@ pub(crate) enum Consumption {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Durability {
+    /// Java has `ASYNC_FLUSH`, and FerroMQ and the floor have `SYNC_FLUSH`.
+    ServerDefault,
     AsyncFlush,
     SyncFlush,
     /// The replica group of `docs/deploy-cluster.md`.

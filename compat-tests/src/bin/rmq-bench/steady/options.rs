@@ -12,8 +12,8 @@ use super::loads::{Contender, LOADS, Load, Variant};
 
 #[derive(StructOpt)]
 pub(crate) struct Options {
-    /// Loads, separated by commas: defaults, groups, sync, replicas, secure, grpc, secure-grpc, proxy, proxy-grpc,
-    /// backlog, maintenance [default: all]
+    /// Loads, separated by commas: defaults, async, groups, sync, replicas, secure, grpc, secure-grpc, proxy,
+    /// proxy-grpc, backlog, maintenance [default: all]
     #[structopt(long, use_delimiter = true, parse(try_from_str = parse_load))]
     loads: Vec<Load>,
     #[structopt(flatten)]
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn mistakes_are_rejected_before_the_first_measurement() {
         for (arguments, expected) in [
-            ("--loads snyc", "the loads are defaults, groups"),
+            ("--loads snyc", "the loads are defaults, async"),
             ("--loads grpc --servers kafka", "none of these servers"),
             ("--servers baseline", "needs --baseline"),
             ("--baseline missing", "missing/mqbroker does not exist"),

@@ -110,6 +110,7 @@ impl RocketMq {
 
 fn layout(load: &Load, options: &ServerOptions) -> Builder {
     let builder = match load.durability {
+        Durability::ServerDefault => Cluster::builder().without_key("flushDiskType"),
         Durability::AsyncFlush => Cluster::builder().key("flushDiskType", "ASYNC_FLUSH"),
         Durability::SyncFlush => Cluster::builder().key("flushDiskType", "SYNC_FLUSH"),
         Durability::ThreeReplicas => Cluster::replica_group().keys(GUIDE_KEYS),

@@ -7,7 +7,7 @@ use super::results::{Metric, Results};
 use crate::markdown::{header, row};
 use crate::summary::{Figure, rounded};
 
-const HEADLINE_LOADS: [&str; 4] = ["defaults", "sync", "secure", "grpc"];
+const HEADLINE_LOADS: [&str; 5] = ["defaults", "async", "sync", "secure", "grpc"];
 const HEADLINE_SERVERS: [Contender; 2] = [Contender::Java, Contender::FerroMq];
 const HEADLINE_METRICS: [Metric; 2] = [Metric::CpuUs, Metric::SendP99Ms];
 const SUMMARY_METRICS: [Metric; 3] = [Metric::CpuUs, Metric::SendP99Ms, Metric::DeliveryP99Ms];
