@@ -439,7 +439,7 @@ fn a_broker_appears_and_vanishes_together_with_its_routes() {
     };
     assert_eq!(visible_during(&|| _ = world.register(&registration("b", 0, "a:1"), full.clone()), 2), (0, 0));
     assert_eq!(visible(), (1, 2));
-    assert_eq!(visible_during(&|| routes.unregister(&Instance::new("c", "a:1"), "b", 0, false), 1), (0, 0));
+    assert_eq!(visible_during(&|| routes.unregister(&Instance::new("c", "a:1"), "b", 0, false), 0), (0, 0));
 }
 
 /// Two registrations that a Java 5.5.0 broker sent 30 seconds apart. They differ only in the time of the
