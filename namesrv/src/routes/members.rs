@@ -154,7 +154,7 @@ mod tests {
                     let is_new = members.put(&topics, &broker, topic, queues);
                     assert_eq!(is_new, model.insert((topic, broker), queues).is_none());
                 }
-                ..50 => {
+                1..50 => {
                     let removed = members.remove(&topics, &broker, topic);
                     assert_eq!(removed.is_some(), model.remove(&(topic, broker)).is_some());
                 }
