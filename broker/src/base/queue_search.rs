@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use store::clock::now_millis;
-use store::record::RecordView;
 use store::{Queue, ReadError, RecordSlice, Store};
 
 /// The offset in the commit log of the record at a queue offset; `None` also for a filler.
@@ -48,10 +47,9 @@ pub(crate) fn was_stored_by(store: &Store, queue: &Queue, offset: i64, time: i64
 /// Returns an upper bound of a message's store time (ms), and waits for no download. It is exact unless the time is only
 /// in tiered storage, whose messages are older than the first local one.
 pub(crate) fn stored_by(store: &Store, queue: &Queue, offset: i64) -> Option<i64> {
-    store.try_store_time(queue, offset).unwrap_or_else(|_| {
-        let first_local = store.record(store.log_range().start).ok().filter(|_| offset < queue.local_min_offset())?;
-        Some(RecordView::parse(&first_local).ok()?.store_timestamp())
-    })
+    store
+        .try_store_time(queue, offset)
+        .unwrap_or_else(|_| store.first_local_store_time().filter(|_| offset < queue.local_min_offset()))
 }
 
 /// Returns the age by [`stored_by`], so that an outage does not reset a gauge. It is zero without a message.

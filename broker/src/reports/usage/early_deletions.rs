@@ -11,7 +11,6 @@ use std::time::Duration;
 use remoting::attributes::retention;
 use remoting::body::backlog::Undelivered;
 use store::clock::now_millis;
-use store::record::RecordView;
 use store::{Queue, Store};
 
 use crate::base::names;
@@ -116,8 +115,7 @@ impl EarlyDeletionCheck {
     }
 
     fn age_of_log(&self) -> Option<Duration> {
-        let record = self.store.record(self.store.log_range().start).ok()?;
-        let millis = now_millis() - RecordView::parse(&record).ok()?.store_timestamp();
+        let millis = now_millis() - self.store.first_local_store_time()?;
         Some(Duration::from_millis(millis.try_into().ok()?))
     }
 }

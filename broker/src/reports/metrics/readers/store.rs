@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use program::metrics::Series;
-use store::record::RecordView;
 use store::{FileKind, Repair, disk};
 
 use crate::metadata::stats::now_millis;
@@ -67,10 +66,8 @@ pub(in crate::reports::metrics) fn undispatched_bytes(scrape: &Scrape, series: &
 }
 
 pub(in crate::reports::metrics) fn oldest_message(scrape: &Scrape, series: &mut Series<'_>) {
-    let store = &scrape.parts().store;
-    let record = store.record(store.log_range().start).ok();
-    if let Some(view) = record.as_deref().and_then(|record| RecordView::parse(record).ok()) {
-        series.add(&LOCAL_DISK, now_millis() - view.store_timestamp());
+    if let Some(stored) = scrape.parts().store.first_local_store_time() {
+        series.add(&LOCAL_DISK, now_millis() - stored);
     }
 }
 
