@@ -58,13 +58,14 @@ impl Routes {
     /// Returns whether the topic's route lacks the master of a group that elects one. Such a group has an epoch.
     pub(crate) fn lacks_elected_master(&self, topic: &str, listener: Listener<'_>) -> bool {
         let brokers = self.brokers.load();
-        let has_topic =
-            |name: &&String| self.topics.find(topic).is_some_and(|it| it.has_broker(|broker| broker == *name));
-        brokers.masterless().iter().filter(has_topic).filter_map(|name| brokers.by_name.get(name)).any(|group| {
+        let masterless = brokers.masterless();
+        let awaits_election = |name: &str| {
+            let Some(group) = masterless.get(name).and_then(|name| brokers.by_name.get(name)) else { return false };
             let mut members =
                 group.addrs.values().filter_map(|addr| self.live.find(&Instance::new(&group.cluster, addr)));
             brokers.group_address(group, listener).is_none() && members.any(|member| member.version.state_version > 0)
-        })
+        };
+        !masterless.is_empty() && self.topics.find(topic).is_some_and(|topic| topic.has_broker(awaits_election))
     }
 
     fn encode(&self, entry: &Topic, topic: &str, rules: RouteRules, standard: bool) -> Option<Bytes> {

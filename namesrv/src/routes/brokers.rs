@@ -76,7 +76,7 @@ pub(crate) struct Brokers {
     pub(super) extra_addresses: Arc<HashMap<Instance, Arc<ExtraAddresses>>>,
     /// The cached answer to GET_BROKER_CLUSTER_INFO.
     cluster_info: OnceLock<Bytes>,
-    masterless: OnceLock<Vec<String>>,
+    masterless: OnceLock<BTreeSet<String>>,
 }
 
 impl Brokers {
@@ -94,7 +94,7 @@ impl Brokers {
     }
 
     /// Returns the names of the groups that have no master.
-    pub(super) fn masterless(&self) -> &[String] {
+    pub(super) fn masterless(&self) -> &BTreeSet<String> {
         let lacks_master = |it: &Broker| !it.addrs.contains_key(&MASTER_ID);
         self.masterless.get_or_init(|| {
             self.by_name.iter().filter(|(_, it)| lacks_master(it)).map(|(name, _)| name.clone()).collect()
