@@ -11,7 +11,6 @@
 //! | `link` | a connection that follows failovers |
 //! | `locator` | the name servers |
 //! | `probe` | whether a master responds |
-//! | `producer_brokers` | the brokers that list a gRPC producer |
 //! | `cache` | the cache for all metadata |
 
 mod broker;
@@ -23,7 +22,6 @@ mod long_poll;
 pub(crate) mod notification;
 pub mod pop;
 mod probe;
-mod producer_brokers;
 mod renewal;
 
 use std::collections::{HashMap, HashSet};
@@ -58,7 +56,6 @@ use link::Target;
 use locator::Locator;
 pub(crate) use locator::is_unregistered;
 use probe::Prober;
-pub(crate) use producer_brokers::brokers_that_list;
 
 use crate::backend::{
     Access, Backend, BoxFuture, Broker, BrokerRoute, GrpcPort, MasterStatus, Pending, ShardedRoute, TopicRoute,

@@ -9,6 +9,7 @@ mod lite;
 mod message;
 mod namespaces;
 mod offsets;
+mod producer_brokers;
 mod pull;
 mod recall;
 mod receive;

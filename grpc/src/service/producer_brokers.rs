@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 const BROKERS_PER_PRODUCER: usize = 2;
 
 /// Chooses among the brokers of a topic by rendezvous hashing. Clients spread evenly, and a change of the route moves few.
-pub(crate) fn brokers_that_list<Name: AsRef<str>>(
+pub(super) fn brokers_that_list<Name: AsRef<str>>(
     client: impl Hash,
     brokers: impl IntoIterator<Item = Name>,
 ) -> Vec<Name> {
