@@ -80,6 +80,11 @@ impl QueueLayout {
             .all(|(name, queues)| self.queues(name) == queues && self.is_drained(name) == seen.is_drained(name))
     }
 
+    /// Whether both layouts have the same brokers in the same state, whenever they have learned of them.
+    pub fn agrees_with(&self, other: &QueueLayout) -> bool {
+        self.covers(other) && other.covers(self)
+    }
+
     /// Whether `seen` has every broker that should accept writes.
     pub fn is_within(&self, seen: &QueueLayout) -> bool {
         self.brokers().all(|(name, _)| self.is_drained(name) || seen.queues(name) > 0)

@@ -5,9 +5,14 @@
 //!
 //! The masters of a topic store its layout, not the name servers, which may lose their disks or be Java's. A sender
 //! asks every broker in the route before it uses a layout, so each of them has saved it by then.
+//!
+//! The first master of the route by name is the topic's coordinator. It asks all masters, and tells them of each change.
+//! The other masters ask only the coordinator, and those brokers about which the route and the layout differ. So the
+//! number of requests grows linearly with the masters. A master that gets no layout from the coordinator asks all others.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -42,20 +47,26 @@ pub(crate) struct LayoutSync {
     client: Client,
     /// Those that senders have asked for, by topic.
     running: Mutex<HashMap<(String, Announce), CancellationToken>>,
+    /// Whether a layout has changed since [`LayoutSync::run`] last looked at them.
+    has_changed: AtomicBool,
 }
 
-/// Whether the other brokers are asked to learn this broker's view.
+/// Which other brokers are asked to learn this broker's view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Announce {
-    Yes,
+    /// A message of this broker is about to depend on the layout.
+    ToAll,
+    /// No message waits, so the coordinator can tell the others later.
+    ThroughCoordinator,
     /// For the request of a server that asks all brokers itself. This also ends the recursion.
     No,
 }
 
 /// How a synchronization has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Synced {
-    Complete,
+    /// The synchronization began with this view, which an announcement contains.
+    Complete(QueueLayout),
     /// A name server or a broker has not responded, or the route does not have this broker yet.
     Incomplete,
 }
@@ -63,7 +74,7 @@ enum Synced {
 impl LayoutSync {
     pub(crate) fn new(tables: Arc<Tables>, link: Arc<NamesrvLink>) -> LayoutSync {
         let client = Client::with(tables.identity.options_for_brokers());
-        LayoutSync { tables, link, client, running: Mutex::default() }
+        LayoutSync { tables, link, client, running: Mutex::default(), has_changed: AtomicBool::default() }
     }
 
     /// What this broker remembers; `None` if it has never asked.
@@ -110,9 +121,9 @@ impl LayoutSync {
         self.running.lock().entry(key.clone()).or_insert_with(spawn).clone()
     }
 
-    /// Synchronizes the topics with ordered messages after each change. Never returns.
+    /// Synchronizes the topics with ordered messages after each change of a topic or of its layout. Never returns.
     pub(crate) async fn run(&self) {
-        let (mut synced, mut seen) = (HashMap::<String, Arc<Topic>>::new(), None);
+        let (mut synced, mut seen) = (HashMap::<String, (Arc<Topic>, QueueLayout)>::new(), None);
         let (mut retry_at, mut retry_delay) = (None, CHECK_INTERVAL);
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -121,21 +132,26 @@ impl LayoutSync {
                 continue;
             }
             let generation = Some(self.tables.topics.generation());
-            if std::mem::replace(&mut seen, generation) != generation {
+            let has_changed = self.has_changed.swap(false, Ordering::AcqRel);
+            if std::mem::replace(&mut seen, generation) != generation || has_changed {
                 retry_delay = CHECK_INTERVAL;
             } else if retry_at.is_none_or(|time| Instant::now() < time) {
                 continue;
             }
-            let (earlier, mut is_complete) = (std::mem::take(&mut synced), true);
+            let (mut earlier, mut is_complete) = (std::mem::take(&mut synced), true);
             let topics = self.tables.topics.snapshot().into_iter();
             for topic in topics.filter(|topic| TopicType::of(&topic.attributes).has_ordered_messages()) {
                 // A change of a topic replaces its `Arc`.
-                if earlier.get(&topic.topic_name).is_some_and(|earlier| Arc::ptr_eq(earlier, &topic))
-                    || self.synchronize(&topic, Announce::Yes).await == Synced::Complete
-                {
-                    synced.insert(topic.topic_name.clone(), topic);
-                } else {
-                    is_complete = false;
+                let current = earlier.remove(&topic.topic_name).filter(|(earlier, announced)| {
+                    Arc::ptr_eq(earlier, &topic) && self.stored(&topic).is_some_and(|it| it.agrees_with(announced))
+                });
+                let result = match current {
+                    Some((_, announced)) => Synced::Complete(announced),
+                    None => self.synchronize(&topic, Announce::ThroughCoordinator).await,
+                };
+                match result {
+                    Synced::Complete(announced) => _ = synced.insert(topic.topic_name.clone(), (topic, announced)),
+                    Synced::Incomplete => is_complete = false,
                 }
             }
             self.save();
@@ -150,20 +166,31 @@ impl LayoutSync {
         let Ok(route) = self.link.route(name).await else { return Synced::Incomplete };
         let route = route.unwrap_or_default();
         let mut view = self.stored(topic).unwrap_or_default();
-        view.merge(&QueueLayout::of_route(&route));
+        let writable = QueueLayout::of_route(&route);
+        view.merge(&writable);
         let masters = self.other_masters(&route, &view).await;
         self.set_own_queues(&mut view, topic);
-        let request = QueueLayout::request(name, (announce == Announce::Yes).then_some(&view));
+        let request = QueueLayout::request(name, (announce != Announce::No).then_some(&view));
         // What the name servers have told must count even if a broker hangs.
         self.update(topic, |layout| layout.merge(&view));
-        let responses = join_all(masters.values().map(|address| self.ask(address, name, request.clone()))).await;
+        let coordinator = masters.keys().find(|broker| *broker < own && writable.queues(broker) > 0);
+        let mut responses = BTreeMap::new();
+        if let Some(coordinator) = coordinator.filter(|_| announce != Announce::ToAll) {
+            let is_disputed = |broker: &str| view.queues(broker) != writable.queues(broker) || view.is_drained(broker);
+            let few = masters.iter().filter(|(broker, _)| *broker == coordinator || is_disputed(broker));
+            responses = self.ask_each(few, name, &request).await;
+        }
+        if !matches!(coordinator.and_then(|broker| responses.get(broker)), Some(LayoutResponse::Layout(_))) {
+            let others = masters.iter().filter(|(broker, _)| !responses.contains_key(*broker));
+            responses.extend(self.ask_each(others, name, &request).await);
+        }
         self.update(topic, |layout| {
-            for response in &responses {
+            for response in responses.values() {
                 if let LayoutResponse::Layout(theirs) = response {
                     layout.merge(theirs);
                 }
             }
-            for (broker, response) in masters.keys().zip(&responses) {
+            for (broker, response) in &responses {
                 let routed = || route.queue_datas.iter().find(|data| data.broker_name == *broker);
                 match response {
                     LayoutResponse::Layout(theirs) => layout.adopt(broker, theirs),
@@ -177,11 +204,23 @@ impl LayoutSync {
             }
         });
         let is_routed = route.queue_datas.iter().any(|data| data.broker_name == *own);
-        if is_routed && !responses.contains(&LayoutResponse::Unavailable) {
-            Synced::Complete
+        if is_routed && responses.values().all(|response| *response != LayoutResponse::Unavailable) {
+            Synced::Complete(view)
         } else {
             Synced::Incomplete
         }
+    }
+
+    /// Asks masters, which are given with their names and addresses, at the same time. Returns the responses by name.
+    async fn ask_each(
+        &self,
+        masters: impl Iterator<Item = (&String, &String)>,
+        topic: &str,
+        request: &Command,
+    ) -> BTreeMap<String, LayoutResponse> {
+        let (names, calls): (Vec<_>, Vec<_>) =
+            masters.map(|(name, address)| (name.clone(), self.ask(address, topic, request.clone()))).unzip();
+        names.into_iter().zip(join_all(calls).await).collect()
     }
 
     /// A broker that keeps no layouts is asked whether it has the topic at all.
@@ -205,10 +244,12 @@ impl LayoutSync {
         else {
             return;
         };
-        self.tables.topics.queue_layouts.update(&topic.topic_name, &self.tables.identity.name, |layout| {
+        let layouts = &self.tables.topics.queue_layouts;
+        let has_changed = layouts.update(&topic.topic_name, &self.tables.identity.name, |layout| {
             change(layout);
             self.set_own_queues(layout, &topic);
         });
+        self.has_changed.fetch_or(has_changed, Ordering::AcqRel);
     }
 
     /// A read-only broker keeps its place, but gets none.

@@ -62,7 +62,7 @@ impl LiteTopics {
             return Owners::new(&route, &layouts.stored(&topic).unwrap_or(seen), None);
         }
         if !layouts.stored(&topic).is_some_and(|stored| stored.covers(&seen)) {
-            let _ = tokio::time::timeout(SYNC_TIMEOUT, layouts.for_sender(&topic, &seen, Announce::Yes)).await;
+            let _ = tokio::time::timeout(SYNC_TIMEOUT, layouts.for_sender(&topic, &seen, Announce::ToAll)).await;
         }
         let permission = topic.perm & config.load().broker_permission;
         let accepts_sends = permission & PERM_WRITE != 0 && topics.draining_since().is_none();

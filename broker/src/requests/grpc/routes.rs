@@ -139,7 +139,7 @@ impl Routes {
             Some(topic) if !self.tables.identity.role.is_slave() => {
                 let writable = route.brokers.iter().filter(|broker| broker.permission & PERM_WRITE != 0);
                 let seen = writable.map(|broker| (&*broker.name, broker.write_queues)).collect();
-                self.layouts.for_sender(&topic, &seen, Announce::Yes).await.ok_or_else(|| {
+                self.layouts.for_sender(&topic, &seen, Announce::ToAll).await.ok_or_else(|| {
                     let reason =
                         format!("the queue layout of the topic {name} is unknown until a name server responds");
                     Error::new(Code::InternalServerError, reason)

@@ -10,10 +10,11 @@ use grpc_client::Client;
 use remoting::Command;
 use remoting::sharding::{QueueLayout, queue_of_sharding_key};
 use serde_json::json;
-use test_cluster::Fault;
 use test_cluster::requests::{create_topic, delete_topic};
+use test_cluster::{Cluster, Fault};
+use test_support::http_get;
 
-use super::site::{Layout, Site, two_masters};
+use super::site::{Layout, Site, broker_name, two_masters};
 use crate::requests::wipe_write_permission;
 use crate::sdk::*;
 
@@ -197,6 +198,72 @@ async fn brokers_learn_a_new_layout_without_a_send_and_a_new_master_has_it() {
     send_without_second(&site, &site.connect(0, "c1").await, fifo).await;
     let replica = site.members(0).find(|broker| site.broker(*broker).is_running()).unwrap();
     send_without_second(&site, &connect(site.addr(replica), "c1").await, fifo).await;
+}
+
+/// Waits until each of the running `masters` has saved a layout with these numbers of queues.
+async fn wait_for_layouts(cluster: &Cluster, masters: impl Iterator<Item = usize>, queues: &[i32]) {
+    let expected =
+        BTreeMap::from_iter(queues.iter().enumerate().map(|(broker, queues)| (broker_name(broker), *queues)));
+    for master in masters {
+        let has_layout = async || {
+            let text = std::fs::read(cluster.store(master).join("config/queueLayouts.json")).ok()?;
+            let file: serde_json::Value = serde_json::from_slice(&text).ok()?;
+            let layout: QueueLayout = serde_json::from_value(file["topics"]["T"]["layout"].clone()).ok()?;
+            let saved = BTreeMap::from_iter(layout.brokers().map(|(name, queues)| (name.to_owned(), queues)));
+            (saved == expected).then_some(())
+        };
+        cluster.wait(&format!("the layout {queues:?} on {}", broker_name(master)), has_layout).await;
+    }
+}
+
+/// The number of GET_QUEUE_LAYOUT requests that all brokers together have served.
+async fn layout_requests(cluster: &Cluster) -> usize {
+    let mut count = 0;
+    for broker in cluster.all() {
+        let (_, text) = http_get(cluster.metrics_port(broker), "/metrics").await;
+        let series = text.lines().filter(|line| line.starts_with("rocketmq_rpc_latency_milliseconds_count"));
+        let values = series.filter(|line| line.contains("get_queue_layout")).filter_map(|line| line.rsplit(' ').next());
+        count += values.map(|value| value.parse::<usize>().unwrap()).sum::<usize>();
+    }
+    count
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_the_layout_costs_each_master_few_requests() {
+    const MASTER_COUNT: usize = 16;
+    let cluster = Cluster::builder().masters(MASTER_COUNT).key("metricsExporterType", "PROM").start().await;
+    let mut queues = [QUEUES_PER_BROKER as i32; MASTER_COUNT];
+    cluster.create_topic(fifo_topic(""), cluster.groups()).await;
+    wait_for_layouts(&cluster, cluster.all(), &queues).await;
+    let before = layout_requests(&cluster).await;
+    // The first master is the coordinator.
+    let changed = [0, 8, 3, 7];
+    for master in changed {
+        queues[master] += 1;
+        cluster.client(master).ok(create_topic("T", queues[master]).field("attributes", "+message.type=FIFO")).await;
+        wait_for_layouts(&cluster, cluster.all(), &queues).await;
+    }
+    let per_master = (layout_requests(&cluster).await - before) / changed.len() / MASTER_COUNT;
+    println!("the creation took {before} requests, and a change {per_master} for each master");
+    // If each master asked all others, it would send at least 15 requests.
+    assert!((1..12).contains(&per_master), "{per_master}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_layout_spreads_without_its_coordinator_and_keeps_the_absent_brokers() {
+    let mut cluster = Cluster::builder().masters(5).start().await;
+    cluster.create_topic(fifo_topic(""), 0..3).await;
+    wait_for_layouts(&cluster, 0..3, &[4, 4, 4]).await;
+    // A frozen coordinator stays in the route.
+    cluster.broker(0).freeze();
+    cluster.client(3).ok(fifo_topic("")).await;
+    wait_for_layouts(&cluster, 1..4, &[4, 4, 4, 4]).await;
+    cluster.broker(0).kill();
+    cluster.client(4).ok(fifo_topic("")).await;
+    wait_for_layouts(&cluster, 1..5, &[4, 4, 4, 4, 4]).await;
+    cluster.broker(0).start().await;
+    cluster.client(2).ok(create_topic("T", 2).field("attributes", "+message.type=FIFO")).await;
+    wait_for_layouts(&cluster, 0..5, &[4, 4, 2, 4, 4]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,15 +46,17 @@ impl QueueLayouts {
         Some(entry.renamed(own).layout.with_failover_brokers(topic.attributes.get(FAILOVER_BROKERS)))
     }
 
-    /// Changes the layout of a topic in memory. Only a master does so.
-    pub(crate) fn update(&self, topic: &str, own: &str, change: impl FnOnce(&mut QueueLayout)) {
+    /// Changes the layout of a topic in memory. Only a master does so. Returns whether the layout differs now.
+    pub(crate) fn update(&self, topic: &str, own: &str, change: impl FnOnce(&mut QueueLayout)) -> bool {
         let mut table = self.table.write();
         let mut entry = table.get(topic).cloned().unwrap_or_default().renamed(own);
         change(&mut entry.layout);
         entry.layout = entry.layout.with_failover_brokers(None);
-        if table.get(topic) != Some(&entry) {
+        let has_changed = table.get(topic) != Some(&entry);
+        if has_changed {
             table.update(topic, |_, _| Some(entry));
         }
+        has_changed
     }
 
     pub(super) fn remove(&self, topic: &str) {
