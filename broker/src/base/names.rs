@@ -58,7 +58,7 @@ pub(crate) const SYNC_MEMBER_PREFIX: &str = system_names::SYNC_MEMBER_PREFIX;
 pub(crate) const TOOLS_GROUP: &str = system_names::TOOLS_GROUP;
 
 /// Longest topic name in characters.
-pub(crate) const TOPIC_MAX: usize = 127;
+pub const TOPIC_MAX: usize = 127;
 /// Longest retry or dead letter topic in characters.
 pub(crate) const RETRY_TOPIC_MAX: usize = 255;
 /// Longest group name in characters.

@@ -1,5 +1,6 @@
 //! A broker in another process.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,15 +48,15 @@ impl RemoteBroker {
         }
     }
 
-    /// The calls of one gRPC connection share a link, which keeps their order. Linux prefers even source ports.
-    fn link(&self, caller: &Caller) -> &Arc<Link> {
-        &self.links[usize::from(caller.peer.socket.port() / 2) % self.links.len()]
+    /// The requests of one connection share a link, which keeps their order. Linux prefers even source ports.
+    pub(super) fn link_of(&self, client: SocketAddr) -> &Arc<Link> {
+        &self.links[usize::from(client.port() / 2) % self.links.len()]
     }
 }
 
 impl Connection for RemoteBroker {
     fn call<'a>(&'a self, caller: &'a Caller, request: Command, timeout: Duration) -> Pending<'a, Command> {
-        self.link(caller).call(caller, request, timeout)
+        self.link_of(caller.peer.socket).call(caller, request, timeout)
     }
 }
 
@@ -91,7 +92,8 @@ impl Broker for RemoteBroker {
             ..SendMessageV2::default()
         });
         Box::pin(async move {
-            let response = Error::check(self.link(caller).forward(caller, request, WRITE_TIMEOUT).await?)?;
+            let response =
+                Error::check(self.link_of(caller.peer.socket).forward(caller, request, WRITE_TIMEOUT).await?)?;
             let id = response.get("msgId").and_then(|ids| MessageId::parse(ids.split(',').next()?));
             Ok(Sent {
                 queue_offset: number(&response, "queueOffset")?,
@@ -103,7 +105,7 @@ impl Broker for RemoteBroker {
 
     fn receive<'a>(&'a self, caller: &'a Caller, request: &'a Receive<'a>) -> Pending<'a, Vec<Delivery>> {
         Box::pin(async move {
-            let link = self.link(caller);
+            let link = self.link_of(caller.peer.socket);
             self.renewals.confirm(request.confirmed.iter().copied());
             let mut deliveries = pop::receive(link.clone(), self.name(), caller, request, Duration::ZERO).await?;
             if let Renewal::Automatic { limit, id } = request.renewal
@@ -119,7 +121,7 @@ impl Broker for RemoteBroker {
         Box::pin(async move {
             let claim = self.renewals.claim(lease).await;
             let handle = claim.as_ref().map_or(lease.handle, |claim| &claim.handle);
-            pop::acknowledge(&**self.link(caller), caller, Lease { handle, ..lease }).await?;
+            pop::acknowledge(&**self.link_of(caller.peer.socket), caller, Lease { handle, ..lease }).await?;
             if let Some(claim) = claim {
                 claim.end();
             }
@@ -138,7 +140,8 @@ impl Broker for RemoteBroker {
             let claim = self.renewals.claim(lease).await;
             let lease = Lease { handle: claim.as_ref().map_or(lease.handle, |claim| &claim.handle), ..lease };
             let handle =
-                pop::change_visibility(&**self.link(caller), caller, lease, invisible_time, redelivery).await?;
+                pop::change_visibility(&**self.link_of(caller.peer.socket), caller, lease, invisible_time, redelivery)
+                    .await?;
             if let Some(claim) = claim {
                 claim.end();
             }

@@ -93,6 +93,14 @@ impl Link {
         Link { peer, in_flight: Semaphore::new(MAX_BYTES_IN_FLIGHT), introduction, reconnector: OnceLock::new() }
     }
 
+    /// Opens the connection unless it is open. The broker then knows the link's client.
+    ///
+    /// # Errors
+    /// The broker is unknown or unreachable.
+    pub async fn connect(&self, timeout: Duration) -> Result<(), Error> {
+        self.peer.connect(timeout).await.map(drop)
+    }
+
     /// Sends a request, and returns the response whatever its code; an empty success for a one-way request.
     ///
     /// # Errors

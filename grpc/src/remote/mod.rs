@@ -11,6 +11,7 @@
 //! | `link` | a connection that follows failovers |
 //! | `locator` | the name servers |
 //! | `probe` | whether a master responds |
+//! | `producer_brokers` | the brokers that list a producer |
 //! | `cache` | the cache for all metadata |
 
 mod broker;
@@ -22,10 +23,12 @@ mod long_poll;
 pub(crate) mod notification;
 pub mod pop;
 mod probe;
+mod producer_brokers;
 mod renewal;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Display;
+use std::net::SocketAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -46,7 +49,7 @@ use remoting::client::{Client, ClientError, ClientOptions};
 use remoting::header::REPLICA_GROUP_ADDRESS;
 use remoting::server::Router;
 use remoting::sharding::{LAYOUT_TIMEOUT, QueueLayout};
-use remoting::{Command, RequestCode, ResponseCode, SerializeType, attributes};
+use remoting::{Command, Introduction, RequestCode, ResponseCode, SerializeType, attributes};
 use tokio::time::{Instant, timeout_at};
 
 use broker::RemoteBroker;
@@ -56,6 +59,7 @@ use link::Target;
 use locator::Locator;
 pub(crate) use locator::is_unregistered;
 use probe::Prober;
+pub use producer_brokers::brokers_that_list;
 
 use crate::backend::{
     Access, Backend, BoxFuture, Broker, BrokerRoute, GrpcPort, MasterStatus, Pending, ShardedRoute, TopicRoute,
@@ -244,10 +248,18 @@ impl Remote {
         broker
     }
 
-    /// Creates one client's connection to a broker. `router` handles the broker's requests. The client's last heartbeat is
-    /// repeated after a failover.
-    pub fn link(&self, broker: Arc<str>, router: Arc<Router>) -> Link {
-        Link::of_client(self.target(broker), &self.0.template, router, Arc::default())
+    /// Creates one client's connection to a broker. `router` handles the broker's requests. Each master first gets the
+    /// client's last heartbeat, which is that of `introduction` until the link has carried one.
+    pub fn link(&self, broker: Arc<str>, router: Arc<Router>, introduction: Introduction) -> Link {
+        Link::of_client(self.target(broker), &self.0.template, router, Arc::new(introduction))
+    }
+
+    /// Returns the connection to a broker that a client shares with others.
+    ///
+    /// # Errors
+    /// The broker is unknown.
+    pub async fn shared_link(&self, broker: &str, client: SocketAddr) -> Result<Arc<Link>, Error> {
+        Ok(self.find(broker).await?.link_of(client).clone())
     }
 
     /// Sends a request to one broker after another until `accept` takes a response. The brokers are those of `topic`,

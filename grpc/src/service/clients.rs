@@ -16,12 +16,12 @@ use remoting::body::heartbeat::HeartbeatData;
 use remoting::{Command, RequestCode};
 use tokio::time::{Instant, timeout};
 
-use super::producer_brokers::brokers_that_list;
 use super::relay::Relay;
 use super::sessions::{Link, Membership, Profile, Session};
 use super::{Service, lite, millis, sdk_workarounds, validate};
 use crate::backend::{Access, Broker, MissingStream, TopicRoute, TopicType};
 use crate::proto::{ClientType, Code, Resource, Status};
+use crate::remote::brokers_that_list;
 use crate::remote::pop::confirming;
 use crate::{Caller, Error, proto};
 

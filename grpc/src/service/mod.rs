@@ -9,7 +9,6 @@ mod lite;
 mod message;
 mod namespaces;
 mod offsets;
-mod producer_brokers;
 mod pull;
 mod recall;
 mod receive;

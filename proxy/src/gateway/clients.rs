@@ -1,10 +1,11 @@
 //! Heartbeats and group membership. These requests name no broker, because all brokers have the proxy's address.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::ACCESS_KEY;
 use broker::limits::decode_body;
 use broker::names;
 use config::system_names::INNER_PRODUCER_GROUP;
@@ -15,6 +16,7 @@ use remoting::{Command, Reply, ResponseCode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use super::producer_groups::ProducerGroup;
 use super::session::{Heartbeat, Session};
 use super::{Failure, Gateway, TIMEOUT};
 
@@ -24,9 +26,8 @@ const REPETITION_WINDOW: Duration = Duration::from_secs(1);
 const MAX_BROADCAST_WAIT: Duration = Duration::from_secs(2);
 
 impl Gateway {
-    /// Registers consumers with the brokers of their topics, and producers with the whole cluster, any of whose brokers
-    /// may have a transaction to check.
-    pub(super) async fn heartbeat(&self, session: &Session, request: Command) -> Result<Reply, Failure> {
+    /// Registers a client with the brokers that may call it, and with those that list it.
+    pub(super) async fn heartbeat(self: &Arc<Self>, session: &Session, request: Command) -> Result<Reply, Failure> {
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&request.body);
         let is_repeated = |last: &Heartbeat| last.hash == hash && last.time.elapsed() < REPETITION_WINDOW;
         if session.heartbeat.lock().as_ref().is_some_and(is_repeated) {
@@ -38,10 +39,7 @@ impl Gateway {
             // The subscriptions select the brokers, and are authorized. This makes the client send them.
             return Ok(Reply::ok().field("IS_SUB_CHANGE", true));
         }
-        let mut brokers: BTreeSet<String> = session.links().into_keys().collect();
-        if data.producer_data_set.iter().any(|producer| producer.group_name != INNER_PRODUCER_GROUP) {
-            brokers.extend(self.cluster_brokers().await?);
-        }
+        let mut brokers = BTreeSet::new();
         let mut groups = HashMap::new();
         for consumer in &data.consumer_data_set {
             let mut of_group = BTreeSet::new();
@@ -57,21 +55,45 @@ impl Gateway {
             brokers.extend(of_group.iter().cloned());
             groups.insert(consumer.group_name.clone(), Vec::from_iter(of_group));
         }
-        let mut links = Vec::new();
-        for broker in brokers {
-            links.extend(session.link(&broker).await.ok());
+        let user = request.get(ACCESS_KEY);
+        let names = data.producer_data_set.iter().map(|producer| &producer.group_name);
+        let producer_group = |name: &String| ProducerGroup { user: user.map(str::to_owned), name: name.clone() };
+        let producer_groups: HashSet<_> =
+            names.filter(|name| *name != INNER_PRODUCER_GROUP).map(producer_group).collect();
+        let consumer_bytes: usize = groups.iter().map(|(group, brokers)| group.len() + (brokers.len() + 2) * 64).sum();
+        let held = hold(consumer_bytes + producer_groups.iter().map(ProducerGroup::size).sum::<usize>());
+        if held.is_none() && !producer_groups.is_empty() {
+            // No other member can stand for a producer that the table lacks.
+            brokers.extend(self.cluster_brokers().await?);
         }
-        let bytes = groups.iter().map(|(group, brokers)| group.len() + (brokers.len() + 2) * 64).sum();
-        let held = hold(bytes);
-        let groups = if held.is_some() { groups } else { HashMap::new() };
+        let (groups, producer_groups) = if held.is_some() { (groups, producer_groups) } else { Default::default() };
         // A broker's notice of the new member must find the groups.
         let time = Instant::now();
         *session.heartbeat.lock() = Some(Heartbeat { hash: 0, time, groups, _held: held });
-        let reply = broadcast(links, request).await;
+        brokers.extend(self.join_producer_groups(session, &data.client_id, producer_groups).await?);
+        for broker in brokers {
+            _ = session.link(&broker).await;
+        }
+        // Each link either exists now, or begins with this heartbeat.
+        session.introduction.keep_membership(&request);
+        let reply = broadcast(session.links().into_values().collect(), request).await;
         if let Some(last) = session.heartbeat.lock().as_mut().filter(|last| last.time == time && reply.code == 0) {
             last.hash = hash;
         }
+        if reply.code == ResponseCode::NO_PERMISSION.0 {
+            // The brokers do not accept the user that the client has named.
+            self.leave_producer_groups(session, |_| true);
+        }
         Ok(reply)
+    }
+
+    pub(super) async fn unregister(self: &Arc<Self>, session: &Session, request: Command) -> Reply {
+        if let Some(last) = &mut *session.heartbeat.lock() {
+            last.hash = 0;
+        }
+        self.leave_producer_groups(session, |group| request.get("producerGroup") == Some(&group.name));
+        session.introduction.keep_membership(&request);
+        broadcast(session.links().into_values().collect(), request).await
     }
 
     /// Asks a broker of the group's topics, which all its members send heartbeats to.
@@ -96,21 +118,12 @@ impl Gateway {
     }
 
     /// The brokers of `rocketMQClusterName`, or all if there is no such cluster.
-    async fn cluster_brokers(&self) -> Result<Vec<String>, Failure> {
+    pub(super) async fn cluster_brokers(&self) -> Result<Vec<String>, Failure> {
         let cluster = self.remote.cluster().await?;
         Ok(match cluster.cluster_addr_table.get(&self.config.rocketmq_cluster_name) {
             Some(names) => names.iter().cloned().collect(),
             None => cluster.broker_addr_table.keys().cloned().collect(),
         })
-    }
-}
-
-impl Session {
-    pub(super) async fn unregister(&self, request: Command) -> Reply {
-        if let Some(last) = &mut *self.heartbeat.lock() {
-            last.hash = 0;
-        }
-        broadcast(self.links().into_values().collect(), request).await
     }
 }
 

@@ -1,11 +1,13 @@
 //! Serves remoting clients. Routes name the proxy for every broker, and requests go to the broker that they name.
 //!
-//! Each client connection has its own connection to each of its brokers. So brokers see clients come and go, and reach
-//! them with their own requests, and proxies share no state.
+//! A client has its own connection to each broker that must know it. So brokers see clients come and go, and reach them
+//! with their own requests, and proxies share no state. Ordinary sends travel on connections that all clients share.
 
 mod access;
 mod clients;
 mod message_type;
+mod producer_groups;
+mod producers;
 mod requests;
 mod session;
 
@@ -17,8 +19,8 @@ use std::time::Duration;
 use config::{ProxyConfig, environment};
 use grpc::Error;
 use grpc::proto::Code;
-use grpc::remote::Remote;
-use parking_lot::RwLock;
+use grpc::remote::{Link, Remote};
+use parking_lot::{Mutex, RwLock};
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
 use remoting::header::Empty;
@@ -27,6 +29,8 @@ use remoting::{Command, Origin, Reply, RequestCode, ResponseCode};
 use tokio_util::sync::CancellationToken;
 
 use access::Needs;
+use message_type::{is_half_message, is_returned, properties_of};
+use producer_groups::{ProducerGroups, SessionId};
 use requests::{Kind, REQUESTS};
 use session::Session;
 
@@ -47,8 +51,8 @@ pub(crate) struct Gateway {
     host: String,
     remote: Remote,
     users: Arc<Users>,
-    /// By connection id.
-    sessions: RwLock<HashMap<u64, Arc<Session>>>,
+    sessions: RwLock<HashMap<SessionId, Arc<Session>>>,
+    producer_groups: Mutex<ProducerGroups>,
     stop: CancellationToken,
 }
 
@@ -87,7 +91,15 @@ impl Gateway {
             host if host.contains(':') && !host.starts_with('[') => format!("[{host}]"),
             host => host,
         };
-        Arc::new(Gateway { config, host, remote, users, sessions: RwLock::default(), stop })
+        Arc::new(Gateway {
+            config,
+            host,
+            remote,
+            users,
+            sessions: RwLock::default(),
+            producer_groups: Mutex::default(),
+            stop,
+        })
     }
 
     pub(crate) fn router(self: &Arc<Self>) -> Router {
@@ -101,8 +113,10 @@ impl Gateway {
         }
         let gateway = self.clone();
         router.set_closed(move |conn| {
-            if let Some(session) = gateway.sessions.write().remove(&conn.id()) {
+            let session = gateway.sessions.write().remove(&SessionId(conn.id()));
+            if let Some(session) = session {
                 session.closed.cancel();
+                gateway.leave_producer_groups(&session, |_| true);
             }
         });
         router
@@ -113,17 +127,24 @@ impl Gateway {
         self.sessions.read().len()
     }
 
-    fn session(&self, conn: &ConnHandle) -> Arc<Session> {
-        if let Some(session) = self.sessions.read().get(&conn.id()) {
+    fn session(self: &Arc<Self>, conn: &ConnHandle) -> Arc<Session> {
+        let id = SessionId(conn.id());
+        if let Some(session) = self.sessions.read().get(&id) {
             return session.clone();
         }
-        let session = Arc::new(Session::new(conn.clone(), self.remote.clone(), self.stop.child_token()));
-        self.sessions.write().insert(conn.id(), session.clone());
+        let gateway = Arc::downgrade(self);
+        let on_check = Arc::new(move |broker: &str| {
+            if let Some(gateway) = gateway.upgrade() {
+                gateway.note_transaction_check(id, broker);
+            }
+        });
+        let session = Arc::new(Session::new(conn.clone(), self.remote.clone(), on_check, self.stop.child_token()));
+        self.sessions.write().insert(id, session.clone());
         session
     }
 
     async fn serve(
-        &self,
+        self: &Arc<Self>,
         session: &Session,
         kind: Kind,
         mut request: Command,
@@ -148,15 +169,18 @@ impl Gateway {
             return match kind {
                 Kind::Route => self.route(session, &request).await,
                 Kind::Heartbeat => self.heartbeat(session, request).await,
-                Kind::Unregister => Ok(session.unregister(request).await),
+                Kind::Unregister => Ok(self.unregister(session, request).await),
                 _ => self.ask_about_group(session, request).await,
             };
         };
-        if matches!(kind, Kind::Send | Kind::Recall) {
-            self.check_message_type(session, &request, &broker).await?;
-        }
+        let link = match kind {
+            Kind::Send | Kind::Recall => {
+                self.check_message_type(&request).await?;
+                self.link_for_send(session, &request, &broker).await?
+            }
+            _ => session.link(&broker).await?,
+        };
         request.mark_as_forwarded();
-        let link = session.link(&broker).await?;
         if kind == Kind::Poll {
             let time =
                 ["suspendTimeoutMillis", "pollTime"].into_iter().find_map(|name| request.get(name)?.parse().ok());
@@ -172,6 +196,25 @@ impl Gateway {
             reply = reply.field("MSG_REGION", &self.config.region_id).field("TRACE_ON", self.config.trace_on);
         }
         Ok(reply)
+    }
+
+    /// A broker first asks the sender of a half message about its transaction, so that message travels on the client's own
+    /// connection. So does a message that a consumer returns.
+    async fn link_for_send(&self, session: &Session, request: &Command, broker: &str) -> Result<Arc<Link>, Failure> {
+        let topic = topic_of(request).unwrap_or_default();
+        if is_returned(topic) {
+            return Ok(session.link(broker).await?);
+        }
+        session.add_sent_topic(topic);
+        let properties = properties_of(request);
+        if is_half_message(&properties) {
+            session.add_transaction_broker(broker);
+            return Ok(session.link(broker).await?);
+        }
+        if properties.get("REPLY_TO_CLIENT").is_some() {
+            Box::pin(self.prepare_for_replies(session)).await?;
+        }
+        Ok(self.remote.shared_link(broker, session.conn.peer()).await?)
     }
 
     /// The name server's route, with the proxy's address for every broker.

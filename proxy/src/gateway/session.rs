@@ -3,16 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use broker::names::TOPIC_MAX;
 use grpc::Error;
 use grpc::backend::Backend;
 use grpc::remote::{Link, Remote};
 use parking_lot::Mutex;
 use remoting::server::{ConnHandle, Held, Outcome, Router};
-use remoting::{Command, Reply, RequestCode, ResponseCode};
+use remoting::{Command, Introduction, Reply, RequestCode, ResponseCode};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::TIMEOUT;
+use super::producer_groups::SessionId;
+
+/// The lists of producers may lack a client for its further topics.
+const MAX_SENT_TOPICS: usize = 64;
+
+/// It is called with the name of each broker that sends a transaction check to the client.
+pub(super) type CheckListener = dyn Fn(&str) + Send + Sync;
 
 /// See the module documentation. Its connections to brokers close when it is dropped.
 pub(super) struct Session {
@@ -21,10 +30,17 @@ pub(super) struct Session {
     pub(super) closed: CancellationToken,
     /// The last heartbeat that a broker has accepted.
     pub(super) heartbeat: Mutex<Option<Heartbeat>>,
+    /// A new link starts with the client's last heartbeat.
+    pub(super) introduction: Introduction,
+    /// It is set once the brokers know a client that has sent a request, whose reply may come from any of them.
+    pub(super) awaits_replies: OnceCell<()>,
+    /// The topics to which the client has sent over shared links.
+    sent_topics: Mutex<BTreeSet<String>>,
     remote: Remote,
     links: Mutex<BTreeMap<String, Arc<Link>>>,
     /// The brokers that have half messages of this client.
     transaction_brokers: Arc<Mutex<BTreeSet<String>>>,
+    on_check: Arc<CheckListener>,
 }
 
 /// What is kept of a heartbeat.
@@ -38,9 +54,28 @@ pub(super) struct Heartbeat {
 }
 
 impl Session {
-    pub(super) fn new(conn: ConnHandle, remote: Remote, closed: CancellationToken) -> Session {
-        let (heartbeat, links, transaction_brokers) = Default::default();
-        Session { conn, closed, heartbeat, remote, links, transaction_brokers }
+    pub(super) fn new(
+        conn: ConnHandle,
+        remote: Remote,
+        on_check: Arc<CheckListener>,
+        closed: CancellationToken,
+    ) -> Session {
+        Session {
+            conn,
+            closed,
+            heartbeat: Mutex::default(),
+            introduction: Introduction::default(),
+            awaits_replies: OnceCell::new(),
+            sent_topics: Mutex::default(),
+            remote,
+            links: Mutex::default(),
+            transaction_brokers: Arc::default(),
+            on_check,
+        }
+    }
+
+    pub(super) fn id(&self) -> SessionId {
+        SessionId(self.conn.id())
     }
 
     /// The client's connection to a broker. Only names that a name server lists get one.
@@ -49,12 +84,27 @@ impl Session {
             return Ok(link.clone());
         }
         self.remote.broker(broker, "").await?;
-        let create = || Arc::new(self.remote.link(broker.into(), self.relay(broker)));
+        let create = || {
+            let introduction = Introduction::default();
+            self.introduction.membership().iter().for_each(|request| introduction.keep_membership(request));
+            Arc::new(self.remote.link(broker.into(), self.relay(broker), introduction))
+        };
         Ok(self.links.lock().entry(broker.to_owned()).or_insert_with(create).clone())
     }
 
     pub(super) fn links(&self) -> BTreeMap<String, Arc<Link>> {
         self.links.lock().clone()
+    }
+
+    pub(super) fn add_sent_topic(&self, topic: &str) {
+        let mut topics = self.sent_topics.lock();
+        if topics.len() < MAX_SENT_TOPICS && topic.len() <= TOPIC_MAX && !topics.contains(topic) {
+            topics.insert(topic.to_owned());
+        }
+    }
+
+    pub(super) fn sent_topics(&self) -> BTreeSet<String> {
+        self.sent_topics.lock().clone()
     }
 
     pub(super) fn add_transaction_broker(&self, broker: &str) {
@@ -73,11 +123,13 @@ impl Session {
     fn relay(&self, broker: &str) -> Arc<Router> {
         let (conn, broker, transaction_brokers) =
             (self.conn.clone(), broker.to_owned(), self.transaction_brokers.clone());
+        let on_check = self.on_check.clone();
         let mut router = Router::new();
         router.set_gate(move |_, request| {
             let (conn, mut request) = (conn.clone(), Command::from(request));
             if request.code == RequestCode::CHECK_TRANSACTION_STATE.0 {
                 transaction_brokers.lock().insert(broker.clone());
+                on_check(&broker);
                 // The client copies it into its END_TRANSACTION.
                 if request.get("bname").is_none() {
                     request = request.field("bname", &broker);

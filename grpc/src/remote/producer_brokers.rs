@@ -9,10 +9,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 const BROKERS_PER_PRODUCER: usize = 2;
 
 /// Chooses among the brokers of a topic by rendezvous hashing. Clients spread evenly, and a change of the route moves few.
-pub(super) fn brokers_that_list<Name: AsRef<str>>(
-    client: impl Hash,
-    brokers: impl IntoIterator<Item = Name>,
-) -> Vec<Name> {
+pub fn brokers_that_list<Name: AsRef<str>>(client: impl Hash, brokers: impl IntoIterator<Item = Name>) -> Vec<Name> {
     let mut brokers = Vec::from_iter(brokers);
     brokers.sort_by_cached_key(|name| BuildHasherDefault::<DefaultHasher>::new().hash_one((&client, name.as_ref())));
     brokers.truncate(BROKERS_PER_PRODUCER);
