@@ -29,10 +29,10 @@ impl CheckedBackend {
         let credentials = caller.credentials();
         let client =
             Client { user: credentials.user, address: caller.peer.socket.ip(), code: caller.rpc.request_code() };
-        let snapshot = self.users.find(client).await?;
-        let account = snapshot
-            .authenticate_text(credentials.user, credentials.signature, credentials.content)
-            .map_err(|refusal| client.deny(&refusal))?;
+        let account = self.users.authenticate(client, |users| {
+            users.authenticate_text(credentials.user, credentials.signature, credentials.content)
+        });
+        let account = account.await?;
         // A telemetry stream is signed once, when it begins.
         let started = SystemTime::now() - caller.started.elapsed();
         if self.max_signature_age.is_some_and(|max_age| !auth::is_recent(credentials.content, started, max_age)) {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{ACCESS_KEY, Checks, Refusal, SIGNATURE, Signed, Signer, Snapshot, TopicOwner};
+use auth::{ACCESS_KEY, Account, Checks, Refusal, SIGNATURE, Signed, Signer, Snapshot, TopicOwner};
 use broker::authorization::audit_rejection;
 use broker::names;
 use config::ProxyConfig;
@@ -13,11 +13,22 @@ use grpc::proto::Code;
 use grpc::remote::{Cache, LoadError, Remote};
 use remoting::client::Sign;
 use remoting::{Command, RequestCode, ResponseCode};
+use tokio::time::{Instant, sleep_until};
+
+/// Wrong signatures make the proxy fetch a user at most once in this time.
+const MIN_REFETCH_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Users {
     pub(crate) checks: Checks,
     remote: Remote,
-    cache: Cache<Arc<Snapshot>>,
+    cache: Cache<FetchedUser>,
+}
+
+#[derive(Clone)]
+struct FetchedUser {
+    /// It has only this user.
+    snapshot: Arc<Snapshot>,
+    requested_at: Instant,
 }
 
 impl Users {
@@ -32,21 +43,39 @@ impl Users {
         }
     }
 
-    /// Returns a snapshot that has only the client's user.
-    pub(crate) async fn find(&self, client: Client<'_>) -> Result<Arc<Snapshot>, Error> {
+    /// Returns the account of a client. `verify` checks the protocol's signature.
+    pub(crate) async fn authenticate(
+        &self,
+        client: Client<'_>,
+        verify: impl Fn(&Snapshot) -> Result<&Arc<Account>, Refusal>,
+    ) -> Result<Arc<Account>, Error> {
         let name = client.user;
         if name.is_empty() {
             return Err(client.deny(&Refusal::NoUser));
         }
-        let found = self.cache.get(name, || load(self.remote.clone(), name.to_owned())).await;
-        found.map_err(|error| match error.code {
+        let load = || load(self.remote.clone(), name.to_owned());
+        let explain = |error: Error| match error.code {
             Code::Unauthorized => client.deny(&Refusal::UnknownUser(name.to_owned())),
             _ => error,
-        })
+        };
+        let cached = self.cache.get(name, load).await.map_err(explain)?;
+        match verify(&cached.snapshot) {
+            Err(Refusal::WrongSignature) => {}
+            verified => return verified.cloned().map_err(|refusal| client.deny(&refusal)),
+        }
+        // The client may have a new password, which the cache lacks.
+        let refetch = async {
+            let rejected_at = Instant::now();
+            sleep_until(cached.requested_at + MIN_REFETCH_INTERVAL).await;
+            self.cache.get_current(name, |user| user.requested_at >= rejected_at, load).await
+        };
+        let fetched = Box::pin(refetch).await.map_err(explain)?;
+        verify(&fetched.snapshot).cloned().map_err(|refusal| client.deny(&refusal))
     }
 }
 
-async fn load(remote: Remote, name: String) -> Result<Arc<Snapshot>, LoadError> {
+async fn load(remote: Remote, name: String) -> Result<FetchedUser, LoadError> {
+    let requested_at = Instant::now();
     let failed = |cause: String| {
         tracing::warn!(cause, "cannot fetch users from a broker; check innerClientAuthenticationCredentials");
         LoadError::from(Error::new(
@@ -65,7 +94,7 @@ async fn load(remote: Remote, name: String) -> Result<Arc<Snapshot>, LoadError> 
     }
     let request = Command::request(RequestCode::AUTH_GET_ACL).field("subject", format!("User:{name}"));
     let acl = remote.ask(None, request, body).await?;
-    Snapshot::of_user(&user, &acl).map(Arc::new).map_err(failed)
+    Ok(FetchedUser { snapshot: Arc::new(Snapshot::of_user(&user, &acl).map_err(failed)?), requested_at })
 }
 
 /// Who claims to send a request, and from where.

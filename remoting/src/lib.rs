@@ -32,6 +32,6 @@ pub use header::{FieldSink, Header, WriteHeader};
 pub use histogram::{Buckets, Histogram};
 pub use introduction::Introduction;
 pub use long_poll::LongPoll;
-pub use origin::Origin;
+pub use origin::{LoginProof, Origin};
 pub use reply::Reply;
 pub use wire::{Language, Request, SerializeType, UnknownSerializeType, VERSION};

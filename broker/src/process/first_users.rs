@@ -61,12 +61,19 @@ async fn log_in(identity: &Identity, user: &User, master: &str) -> Result<(), Us
     // No IP allowlist applies to this request.
     let request =
         Command::request(RequestCode::GET_MAX_OFFSET).field("topic", names::SELF_TEST_TOPIC).field("queueId", 0);
+    let outdated =
+        |remark| Err(UsersError::OutdatedUser { user: user.username.clone(), master: master.to_owned(), remark });
     match client.call(master, request, REQUEST_TIMEOUT).await {
-        Ok(response) if response.code == ResponseCode::NO_PERMISSION.0 => Err(UsersError::OutdatedUser {
-            user: user.username.clone(),
-            master: master.to_owned(),
-            remark: response.remark.unwrap_or_default(),
-        }),
+        Ok(response) if response.code == ResponseCode::NO_PERMISSION.0 => outdated(response.remark.unwrap_or_default()),
+        Ok(_) if has_other_password(&client, user, master).await => outdated("The password is the old one.".to_owned()),
         _ => Ok(()),
     }
+}
+
+/// A master also accepts an old password for a while, but this broker would keep that password for ever.
+async fn has_other_password(client: &Client, user: &User, master: &str) -> bool {
+    let request = Command::request(RequestCode::AUTH_GET_USER).field("username", &user.username);
+    let Ok(response) = client.call(master, request, REQUEST_TIMEOUT).await else { return false };
+    let stored = serde_json::from_slice::<admin::access::User>(&response.body).ok();
+    stored.filter(|it| it.old_password_status.is_some()).and_then(|it| it.password).is_some_and(|it| it != user.password)
 }

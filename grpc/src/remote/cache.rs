@@ -104,7 +104,10 @@ impl<V: Clone + Send + Sync + 'static> Cache<V> {
     }
 
     /// As [`Cache::get`], but waits for a new value if the cached one is not `is_current` and its source responds.
-    pub(super) async fn get_current<F>(
+    ///
+    /// # Errors
+    /// That of the last load, if there is no value.
+    pub async fn get_current<F>(
         &self,
         key: &str,
         is_current: impl Fn(&V) -> bool,

@@ -168,8 +168,10 @@ impl Link {
     ) -> Result<Command, Error> {
         let is_authorized = self.peer.target.is_authorized.as_ref().filter(|_| !caller.is_request_of_service(&request));
         let Some(is_authorized) = is_authorized else { return self.request(request, timeout).await };
-        let user = is_authorized(caller.rpc).then(|| caller.credentials().user);
-        Origin::new(user, caller.peer.socket.ip()).write_to(&mut request);
+        let credentials = caller.credentials();
+        let user = is_authorized(caller.rpc).then_some(credentials.user);
+        let origin = Origin::new(user, caller.peer.socket.ip());
+        origin.with_proof(credentials.content, credentials.signature).write_to(&mut request);
         let response = self.request(request, timeout).await?;
         // The same code stands for a topic that is not readable or writable.
         let denial = response.remark.as_deref().filter(|_| response.code == ResponseCode::NO_PERMISSION.0);

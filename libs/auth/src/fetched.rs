@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::codes::{ResourceKind, UserStatus, UserType};
+use crate::codes::ResourceKind;
 use crate::ownership::{self, TopicOwner};
 use crate::refusal::Refusal;
 use crate::rights::Need;
 use crate::snapshot::{Account, Snapshot};
-use crate::user::User;
 use crate::wire::{self, AclInfo, UserInfo, read_json};
 
 impl Snapshot {
@@ -18,15 +17,9 @@ impl Snapshot {
     /// # Errors
     /// A body is malformed, or the broker has withheld the password.
     pub fn of_user(user: &[u8], acl: &[u8]) -> Result<Snapshot, String> {
-        let info: UserInfo = read_json(user)?;
-        let (status, user_type) = (info.status(), info.user_type());
-        let (Some(name), Some(password)) = (info.username, info.password) else {
-            return Err("the response has no password, which only super users get".to_owned());
-        };
-        let user = User {
-            user_status: status.unwrap_or(UserStatus::Enable),
-            ..User::new(name.clone(), password, user_type.unwrap_or(UserType::Normal))
-        };
+        let user = read_json::<UserInfo>(user)?.into_user();
+        let user = user.ok_or("the response has no password, which only super users get")?;
+        let name = user.username.clone();
         let mut policies = BTreeMap::new();
         if !acl.is_empty()
             && let Some(infos) = read_json::<AclInfo>(acl)?.policies.filter(|infos| !infos.is_empty())

@@ -11,6 +11,7 @@ mod fetched;
 mod files;
 mod java_address;
 mod manage;
+mod old_password;
 mod ownership;
 mod placeholder;
 mod plain_acl;
@@ -29,6 +30,7 @@ pub use date_time::is_recent;
 pub use directory::Directory;
 pub use files::FilesError;
 pub use manage::{Answer, CopyError, Page};
+pub use old_password::{EpochMillis, OldPassword, OldPasswordStatus, PasswordRotation, PasswordUse};
 pub use ownership::TopicOwner;
 pub use plain_acl::monitoring_needs;
 pub use plain_acl::{

@@ -96,6 +96,11 @@ impl Key {
             && given.is_some_and(|given| self.start.clone().chain_update(content).verify_slice(&given).is_ok())
     }
 
+    /// Returns the signature that [`Key::verifies_text`] accepts.
+    pub(crate) fn sign_text(&self, content: &str) -> String {
+        data_encoding::HEXUPPER.encode(&self.start.clone().chain_update(content).finalize().into_bytes())
+    }
+
     /// Signs a request.
     pub fn sign<K, V>(&self, fields: impl Iterator<Item = (K, V)>, signed: Signed<'_>) -> String
     where

@@ -3,15 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::codes::{Action, ResourceKind, UserStatus, UserType};
 use crate::files::Change;
+use crate::old_password::{OldPasswordStatus, PasswordUsage};
 use crate::policy::{Policies, Policy};
 use crate::refusal::Refusal;
 use crate::rights::{Need, Rights};
 use crate::signature::{FieldValue, Key, Signed};
 use crate::user::User;
+
+/// No gRPC call can have this date, so its signature is of no use to an eavesdropper.
+const LOGIN_PROOF_CONTENT: &str = "login\n";
 
 /// All users and policies at one moment. It never changes; a change makes a new one.
 #[derive(Clone, Debug, Default)]
@@ -23,12 +27,17 @@ pub struct Snapshot {
     tombstones: BTreeSet<String>,
 }
 
-/// A user, prepared for checks.
+/// A user with one password, prepared for checks.
 #[derive(Debug)]
 pub struct Account {
     user: User,
     key: Key,
     rights: Rights,
+    /// The same user with the old password in place of the present one.
+    with_old_password: Option<Arc<Account>>,
+    /// Only an account with an old password has it.
+    usage: Option<Arc<PasswordUsage>>,
+    login_proof: OnceLock<String>,
 }
 
 impl Snapshot {
@@ -36,7 +45,7 @@ impl Snapshot {
         let policies: BTreeMap<_, _> =
             policies.into_iter().map(|(name, policies)| (name, Arc::new(policies))).collect();
         let account = |(name, user)| {
-            let account = Account::new(user, policies.get(&name).map_or(&[], |policies| policies.as_slice()));
+            let account = Account::new(user, policies.get(&name).map_or(&[], |policies| policies.as_slice()), None);
             (name, Arc::new(account))
         };
         Snapshot { accounts: users.into_iter().map(account).collect(), policies, tombstones: BTreeSet::new() }
@@ -48,18 +57,19 @@ impl Snapshot {
     ///
     /// # Errors
     /// The refusal to answer with.
-    pub fn authenticate<K, V>(
+    pub fn authenticate<F, K, V>(
         &self,
         access_key: &str,
         signature: &str,
-        fields: impl Iterator<Item = (K, V)>,
+        fields: impl Fn() -> F,
         signed: Signed<'_>,
     ) -> Result<&Arc<Account>, Refusal>
     where
+        F: Iterator<Item = (K, V)>,
         K: AsRef<str>,
         V: FieldValue,
     {
-        self.verified_account(access_key, |key| key.verifies(signature, fields, signed))
+        self.verified_account(access_key, |key| key.verifies(signature, fields(), signed))
     }
 
     /// Finds the sender of a gRPC call, whose `signature` is the HMAC-SHA1 of `content` in hexadecimal.
@@ -70,21 +80,26 @@ impl Snapshot {
         self.verified_account(user, |key| key.verifies_text(signature, content))
     }
 
-    fn verified_account(&self, name: &str, verifies: impl FnOnce(&Key) -> bool) -> Result<&Arc<Account>, Refusal> {
+    fn verified_account(&self, name: &str, verifies: impl Fn(&Key) -> bool) -> Result<&Arc<Account>, Refusal> {
         if name.is_empty() {
             return Err(Refusal::NoUser);
         }
         let account = self.enabled_account(name)?;
-        if verifies(&account.key) { Ok(account) } else { Err(Refusal::WrongSignature) }
+        if verifies(&account.key) {
+            return Ok(account);
+        }
+        account.with_valid_old_password().filter(|old| verifies(&old.key)).ok_or(Refusal::WrongSignature)
     }
 
     /// The present state of an account that was authenticated earlier.
     ///
     /// # Errors
-    /// The user was deleted or disabled, or has another password.
+    /// The user was deleted or disabled, or no longer has the password of that login.
     pub fn revalidate(&self, earlier: &Account) -> Result<&Arc<Account>, Refusal> {
         let account = self.enabled_account(earlier.name())?;
-        if account.user.password == earlier.user.password { Ok(account) } else { Err(Refusal::WrongSignature) }
+        let has_password = |account: &Arc<Account>| account.user.password == earlier.user.password;
+        let is_valid = has_password(account) || account.with_valid_old_password().is_some_and(has_password);
+        if is_valid { Ok(account) } else { Err(Refusal::WrongSignature) }
     }
 
     /// Finds a user for whom another server vouches.
@@ -104,6 +119,12 @@ impl Snapshot {
     /// Finds a user by name.
     pub fn user(&self, name: &str) -> Option<&User> {
         self.accounts.get(name).map(|account| &account.user)
+    }
+
+    /// Returns what this process knows about a user's old password, while that is valid.
+    pub(crate) fn old_password_status(&self, name: &str) -> Option<OldPasswordStatus> {
+        let account = self.accounts.get(name)?;
+        Some(account.with_old_password.as_ref()?.usage.as_ref()?.status(account.user.valid_old_password()?))
     }
 
     /// All users, in the order of their names.
@@ -171,7 +192,8 @@ impl Snapshot {
     fn set_user(&mut self, name: &str, user: Option<User>) {
         match user {
             Some(user) => {
-                let account = Account::new(user, self.policies_of(name).map_or(&[], Vec::as_slice));
+                let policies = self.policies_of(name).map_or(&[][..], Vec::as_slice);
+                let account = Account::new(user, policies, self.accounts.get(name).map(Arc::as_ref));
                 self.accounts.insert(name.to_owned(), Arc::new(account));
             }
             None => {
@@ -191,9 +213,33 @@ impl Snapshot {
 }
 
 impl Account {
-    fn new(user: User, policies: &[Policy]) -> Account {
+    /// `earlier` is the account that this one replaces.
+    fn new(user: User, policies: &[Policy], earlier: Option<&Account>) -> Account {
+        let with_old_password = user.valid_old_password().map(|old| {
+            let same = earlier.and_then(|it| it.with_old_password.as_ref()).filter(|it| it.user.password == old.password);
+            let usage = same.and_then(|it| it.usage.clone()).unwrap_or_else(|| Arc::new(PasswordUsage::new()));
+            let user = User { password: old.password.clone(), old_password: None, ..user.clone() };
+            Arc::new(Account { usage: Some(usage), ..Account::new(user, policies, None) })
+        });
         let key = Key::new(&user.password);
-        Account { key, rights: Rights::new(policies), user }
+        Account { key, rights: Rights::new(policies), user, with_old_password, usage: None, login_proof: OnceLock::new() }
+    }
+
+    fn with_valid_old_password(&self) -> Option<&Arc<Account>> {
+        self.with_old_password.as_ref().filter(|_| self.user.valid_old_password().is_some())
+    }
+
+    /// Records that a client at this address has signed a request, if it has used an old password.
+    #[inline]
+    pub fn record_login(&self, address: IpAddr) {
+        if let Some(usage) = &self.usage {
+            usage.record(address);
+        }
+    }
+
+    /// Returns a text and its signature, by which [`Snapshot::authenticate_text`] finds the password of this login.
+    pub fn login_proof(&self) -> (&str, &str) {
+        (LOGIN_PROOF_CONTENT, self.login_proof.get_or_init(|| self.key.sign_text(LOGIN_PROOF_CONTENT)))
     }
 
     fn is_enabled(&self) -> bool {
@@ -245,7 +291,7 @@ mod tests {
         users.get_mut("eve").unwrap().user_status = UserStatus::Disable;
         let snapshot = Snapshot::new(users, BTreeMap::new());
         let refused = |name: &str, signature: &str| {
-            let result = snapshot.authenticate(name, signature, [(ACCESS_KEY, name)].into_iter(), BODY);
+            let result = snapshot.authenticate(name, signature, || [(ACCESS_KEY, name)].into_iter(), BODY);
             result.map(|_| ()).unwrap_err().to_string()
         };
         assert_eq!(refused("", ""), "username cannot be null.");
@@ -253,7 +299,7 @@ mod tests {
         assert_eq!(refused("eve", ""), "User:eve is disabled.");
         assert_eq!(refused("bob", ""), "check signature failed.");
         let signature = Key::new(&Password::new("bob")).sign([(ACCESS_KEY, "bob")].into_iter(), BODY);
-        let bob = snapshot.authenticate("bob", &signature, [(ACCESS_KEY, "bob")].into_iter(), BODY).unwrap();
+        let bob = snapshot.authenticate("bob", &signature, || [(ACCESS_KEY, "bob")].into_iter(), BODY).unwrap();
         let need = Need { kind: crate::ResourceKind::Topic, name: Some("T"), actions: &[crate::Action::Pub] };
         assert!(bob.authorize("127.0.0.1".parse().unwrap(), [need]).is_err());
     }

@@ -6,6 +6,7 @@ use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize};
 
 use crate::codes::{UserStatus, UserType};
+use crate::old_password::OldPassword;
 use crate::placeholder::{self, UnexpandedVariable};
 
 /// The text that a password is printed as.
@@ -88,13 +89,21 @@ pub struct User {
     pub user_type: UserType,
     /// The name, which requests have as `AccessKey`.
     pub username: String,
+    /// The password before the last rotation. It may have expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) old_password: Option<OldPassword>,
 }
 
 impl User {
     /// An enabled user.
     pub fn new(username: impl Into<String>, password: Password, user_type: UserType) -> User {
         let (username, user_status) = (username.into(), UserStatus::Enable);
-        User { password, subject_type: SubjectType, user_status, user_type, username }
+        User { password, subject_type: SubjectType, user_status, user_type, username, old_password: None }
+    }
+
+    /// The password before the last rotation, unless it has expired.
+    pub fn valid_old_password(&self) -> Option<&OldPassword> {
+        self.old_password.as_ref().filter(|old| old.is_valid())
     }
 }
 

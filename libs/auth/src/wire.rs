@@ -4,7 +4,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::codes::{Action, Decision, PolicyType, UserStatus, UserType};
+use crate::old_password::{OldPassword, OldPasswordStatus, PasswordRotation};
 use crate::policy::{Entry, Environment, Policies, Policy, Resource};
+use crate::snapshot::Snapshot;
 use crate::user::{Password, User};
 
 /// A user in a request or an answer.
@@ -19,16 +21,34 @@ pub(crate) struct UserInfo {
     user_type: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) username: Option<String>,
+    /// Only a request has it.
+    #[serde(skip_serializing)]
+    pub(crate) rotation: Option<PasswordRotation>,
+    /// Only a response with passwords has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_password: Option<OldPassword>,
+    #[serde(skip_serializing_if = "Option::is_none", skip_deserializing)]
+    old_password_status: Option<OldPasswordStatus>,
 }
 
 impl UserInfo {
-    pub(crate) fn new(user: &User, with_password: bool) -> UserInfo {
+    pub(crate) fn new(users: &Snapshot, user: &User, with_password: bool) -> UserInfo {
         UserInfo {
             password: with_password.then(|| user.password.clone()),
             user_status: Some(user.user_status.name().to_owned()),
             user_type: Some(user.user_type.name().to_owned()),
             username: Some(user.username.clone()),
+            rotation: None,
+            old_password: user.valid_old_password().filter(|_| with_password).cloned(),
+            old_password_status: users.old_password_status(&user.username),
         }
+    }
+
+    /// Returns the user of a broker's response; `None` if the broker has withheld the password.
+    pub(crate) fn into_user(self) -> Option<User> {
+        let user_status = self.status().unwrap_or(UserStatus::Enable);
+        let user_type = self.user_type().unwrap_or(UserType::Normal);
+        Some(User { user_status, old_password: self.old_password, ..User::new(self.username?, self.password?, user_type) })
     }
 
     /// Rejects an unknown status or type, which Java ignores.

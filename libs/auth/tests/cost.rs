@@ -52,12 +52,12 @@ fn cost_of_a_request() {
     let signature = Key::new(&Password::new("secret")).sign(fields.into_iter(), signed);
     cost("signature of a send with 256 bytes", || {
         let current = directory.current();
-        let account = current.authenticate("user50", black_box(&signature), fields.into_iter(), signed);
+        let account = current.authenticate("user50", black_box(&signature), || fields.into_iter(), signed);
         assert!(account.is_ok());
     });
 
     let current = directory.current();
-    let account = current.authenticate("user50", &signature, fields.into_iter(), signed).unwrap();
+    let account = current.authenticate("user50", &signature, || fields.into_iter(), signed).unwrap();
     let address = "10.1.2.3".parse().unwrap();
     for (what, name) in [("topic by name", "Refunds"), ("topic by prefix", "Log4"), ("retry topic", "%RETRY%G")] {
         cost(&format!("decision, ten entries, {what}"), || {

@@ -68,11 +68,10 @@ impl Gateway {
             return Ok(None);
         }
         let (client, signature) = (client(session, request), request.get(SIGNATURE).unwrap_or_default());
-        let snapshot = self.users.find(client).await?;
-        let fields = request.fields.iter().map(|(name, value)| (name, value.as_str()));
+        let fields = || request.fields.iter().map(|(name, value)| (name, value.as_str()));
         let signed = Signed { version: request.version, body: &request.body };
-        let account = snapshot.authenticate(client.user, signature, fields, signed);
-        Ok(Some(account.map_err(|refusal| client.deny(&refusal))?.clone()))
+        let account = self.users.authenticate(client, |users| users.authenticate(client.user, signature, fields, signed));
+        Ok(Some(account.await?))
     }
 
     pub(super) async fn authorize(

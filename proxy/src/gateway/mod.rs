@@ -155,15 +155,16 @@ impl Gateway {
             Kind::Route | Kind::Heartbeat | Kind::Unregister | Kind::Group => None,
             _ => Some(self.target(session, kind, &request).await),
         };
-        let mut user = None;
+        let mut origin = Origin::new(None, session.conn.peer().ip());
         if let (Some(account), Some(needs)) = (&account, needs) {
             let broker = target.as_ref().and_then(|target| target.as_deref().ok());
             self.authorize(session, account, &request, needs, broker).await?;
-            user = Some(account.name());
+            let (text, signature) = account.login_proof();
+            origin = Origin::new(Some(account.name()), origin.address).with_proof(text, signature);
         }
         // Otherwise the request keeps the signature of its client, which covers all fields.
         if self.config.enable_acl_rpc_hook_for_cluster_mode {
-            Origin::new(user, session.conn.peer().ip()).write_to(&mut request);
+            origin.write_to(&mut request);
         }
         let Some(broker) = target.transpose()? else {
             return match kind {

@@ -104,7 +104,10 @@ impl Users {
         }
         let directory = self.directory.as_ref().ok_or(auth::Refusal::NoUser);
         let login = match directory.and_then(|directory| verify(&directory.current()).cloned()) {
-            Ok(account) => Login::Authenticated { users: self.clone(), account, level },
+            Ok(account) => {
+                account.record_login(address);
+                Login::Authenticated { users: self.clone(), account, level }
+            }
             Err(reason) => Login::Failed(Box::new(FailedLogin { user: user.to_owned(), reason })),
         };
         Principal { address, code, login }
@@ -125,11 +128,14 @@ impl Principal {
     #[inline]
     pub(crate) fn or_origin(self, request: &Request<'_>) -> Principal {
         let Login::Authenticated { users, account, level } = &self.login else { return self };
-        let Some(Origin { user, address, .. }) = account.is_super().then(|| Origin::of(request)).flatten() else {
+        let Some(Origin { user, address, proof }) = account.is_super().then(|| Origin::of(request)).flatten() else {
             return self;
         };
         let Some(user) = user else { return Principal { address, ..self } };
-        users.log_in(*level, &user, address, self.code, |current| current.enabled_account(&user))
+        users.log_in(*level, &user, address, self.code, |current| match proof {
+            Some(proof) => current.authenticate_text(&user, &proof.signature, &proof.text),
+            None => current.enabled_account(&user),
+        })
     }
 
     /// Without authentication, returns the client that a request names. The caller must trust the sender's address.
@@ -190,8 +196,13 @@ impl Principal {
 
     /// The authenticated user.
     pub(crate) fn user(&self) -> Option<&str> {
+        self.account().map(|account| account.name())
+    }
+
+    /// The authenticated user, with the password of this login.
+    pub(crate) fn account(&self) -> Option<&Arc<Account>> {
         match &self.login {
-            Login::Authenticated { account, .. } => Some(account.name()),
+            Login::Authenticated { account, .. } => Some(account),
             Login::Unchecked | Login::Failed(_) => None,
         }
     }

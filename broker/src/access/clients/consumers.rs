@@ -548,7 +548,7 @@ impl Group {
 
     /// A client that has reconnected keeps the subscriptions of its former connection, if that is still a member.
     fn resume_subscriptions(&mut self, client: &Client) {
-        let own = self.members.iter().filter(|(_, it)| it.client.id == client.id && it.client.user == client.user);
+        let own = self.members.iter().filter(|(_, it)| it.client.id == client.id && it.client.user() == client.user());
         if let Some(former) = own.map(|(conn, _)| *conn).rfind(|conn| self.subscriptions.contains(*conn)) {
             self.subscriptions.inherit(client.conn.id(), former);
         }

@@ -47,8 +47,15 @@ pub struct Client {
     pub language: Language,
     /// The version, as Java's ordinal.
     pub version: i32,
-    /// The user who signed the heartbeat; `None` if signatures are not checked.
-    pub user: Option<Arc<str>>,
+    /// The user who signed the heartbeat, with that password; `None` if signatures are not checked.
+    pub account: Option<Arc<auth::Account>>,
+}
+
+impl Client {
+    /// The name of the user who signed the heartbeat.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.account.as_ref().map(|account| account.name())
+    }
 }
 
 /// A member of a group, and its last heartbeat (ms since the epoch).

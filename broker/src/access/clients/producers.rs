@@ -66,7 +66,7 @@ impl Producers {
         let mut table = self.table.write();
         if let Some(member) = table.groups.get_mut(group).and_then(|members| members.get_mut(&id)) {
             member.seen = now;
-            member.client.user.clone_from(&client.user);
+            member.client.account.clone_from(&client.account);
             let client = member.client.clone();
             table.claim_client_id(&client, Claim::IfFree);
             return Ok(());
@@ -190,7 +190,7 @@ impl Table {
         let yields = |owner: &Client| {
             owner.conn.id() == client.conn.id()
                 || !owner.conn.is_open()
-                || claim == Claim::FromSameUser && owner.user == client.user
+                || claim == Claim::FromSameUser && owner.user() == client.user()
         };
         if self.by_client.get(&client.id).is_none_or(yields) {
             self.by_client.insert(client.id.clone(), client.clone());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use auth::{Refusal, Snapshot};
+use auth::Snapshot;
 use grpc::Rpc;
 use remoting::RequestCode;
 
@@ -44,16 +44,14 @@ impl Clients {
 
 /// The sender of a client's last heartbeat, if the change concerns its user.
 fn changed_principal(users: &Arc<Users>, client: &Client, before: &Snapshot, after: &Snapshot) -> Option<Principal> {
-    let user = client.user.as_deref()?;
-    let account = before.account(user);
-    if account.zip(after.account(user)).is_some_and(|(before, after)| Arc::ptr_eq(before, after)) {
+    let login = client.account.as_ref()?;
+    let user = login.name();
+    if before.account(user).zip(after.account(user)).is_some_and(|(before, after)| Arc::ptr_eq(before, after)) {
         return None;
     }
     let level = match client.conn.is_in_process() {
         true => users.checks.of_method(Rpc::Heartbeat.full_name()),
         false => users.checks.of_code(RequestCode::HEART_BEAT.0),
     };
-    Some(users.authenticate(level, user, client.conn.peer().ip(), RequestCode::HEART_BEAT, |current| {
-        current.revalidate(account.ok_or_else(|| Refusal::UnknownUser(user.to_owned()))?)
-    }))
+    Some(users.authenticate(level, user, client.conn.peer().ip(), RequestCode::HEART_BEAT, |current| current.revalidate(login)))
 }

@@ -249,7 +249,7 @@ pub(super) fn prefer_get(principal: &Principal, request: &Request<'_>, resources
 
 /// Checks the signature of a request that claims to come from `user`.
 fn verify<'s>(users: &'s Snapshot, user: &str, request: &Request<'_>) -> Result<&'s Arc<Account>, auth::Refusal> {
-    let fields = request.fields.iter().map(|field| (request.fields.name(field), Value(field.value)));
+    let fields = || request.fields.iter().map(|field| (request.fields.name(field), Value(field.value)));
     users.authenticate(
         user,
         &field(request, SIGNATURE),

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashSet};
 
 use thiserror::Error;
 
-use crate::codes::{UserStatus, UserType};
 use crate::directory::Directory;
 use crate::files::{Change, FilesError};
 use crate::policy::Policies;
@@ -63,13 +62,7 @@ impl Directory {
 }
 
 fn user(info: UserInfo) -> Option<(String, User)> {
-    let (status, user_type) = (info.status(), info.user_type());
-    let (name, password) = (info.username?, info.password?);
-    let user = User {
-        user_status: status.unwrap_or(UserStatus::Enable),
-        ..User::new(name.clone(), password, user_type.unwrap_or(UserType::Normal))
-    };
-    Some((name, user))
+    info.into_user().map(|user| (user.username.clone(), user))
 }
 
 fn policies_of_user(info: AclInfo) -> Option<Result<(String, Policies), &'static str>> {

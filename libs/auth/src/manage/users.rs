@@ -1,6 +1,6 @@
 //! AUTH_CREATE_USER (3001) to AUTH_LIST_USER (3005).
 
-use super::{Answer, Failure, INVALID_PARAMETER, SYSTEM_ERROR, answer, is_super};
+use super::{Answer, Failure, INVALID_PARAMETER, SUCCESS, SYSTEM_ERROR, answer, is_super};
 use crate::codes::{UserStatus, UserType};
 use crate::directory::Directory;
 use crate::files::Change;
@@ -42,7 +42,7 @@ impl Directory {
             Ok(info) => info,
             Err(answer) => return answer,
         };
-        answer(self.change(|current| {
+        let changed = answer(self.change(|current| {
             if info.user_type() == Some(UserType::Super) && !is_super(current, by) {
                 return Err(Failure::Answer(Answer::new(SYSTEM_ERROR, ONLY_SUPER)));
             }
@@ -50,10 +50,16 @@ impl Directory {
             if old.user_type == UserType::Super && !is_super(current, by) {
                 return Err(Failure::refused(ONLY_SUPER));
             }
-            let user = updated(old, &info);
+            let user = updated(old, &info).map_err(|remark| Failure::Answer(Answer::new(INVALID_PARAMETER, remark)))?;
             self.check_replica_user(old, Some(&user)).map_err(Failure::refused)?;
             Ok((vec![Change::User(name.to_owned(), Some(user))], ()))
-        }))
+        }));
+        // The body tells the sender that this broker knows rotations.
+        let current = self.current();
+        match current.user(name).filter(|_| info.rotation.is_some() && changed.code == SUCCESS) {
+            Some(user) => Answer::with(&UserInfo::new(&current, user, false)),
+            None => changed,
+        }
     }
 
     /// Deletes a user with all policies. It is no error if there is none.
@@ -88,7 +94,7 @@ impl Directory {
         let (Some(old), current) = (before.user(name), self.current()) else { return false };
         let new = current.user(name).filter(|new| *new != old);
         match update {
-            Some(body) => user_info(name, body).is_ok_and(|info| new == Some(&updated(old, &info))),
+            Some(body) => user_info(name, body).is_ok_and(|info| updated(old, &info).is_ok_and(|user| new == Some(&user))),
             None => current.user(name).is_none(),
         }
     }
@@ -100,7 +106,7 @@ impl Directory {
         }
         let current = self.current();
         match current.user(name) {
-            Some(user) => Answer::with(&UserInfo::new(user, is_super(&current, by))),
+            Some(user) => Answer::with(&UserInfo::new(&current, user, is_super(&current, by))),
             None => Answer::success(),
         }
     }
@@ -111,20 +117,24 @@ impl Directory {
         let with_passwords = is_super(&current, by);
         let filter = if filter.trim().is_empty() { "" } else { filter };
         let found = current.users().filter(|user| user.username.contains(filter));
-        let found: Vec<_> = found.map(|user| UserInfo::new(user, with_passwords)).collect();
+        let found: Vec<_> = found.map(|user| UserInfo::new(&current, user, with_passwords)).collect();
         if found.is_empty() { Answer::success() } else { Answer::with(&found) }
     }
 }
 
-/// A user with the changes of AUTH_UPDATE_USER.
-fn updated(old: &User, info: &UserInfo) -> User {
-    let password = info.password.as_ref().filter(|password| !password.is_blank());
-    User {
-        password: password.unwrap_or(&old.password).clone(),
+/// A user with the changes of AUTH_UPDATE_USER. A password without a rotation also ends the old one.
+fn updated(old: &User, info: &UserInfo) -> Result<User, &'static str> {
+    let user = match (&info.rotation, info.password.as_ref().filter(|password| !password.is_blank())) {
+        (Some(rotation), None) if !rotation.password.is_blank() => rotation.applied_to(old)?,
+        (Some(_), _) => return Err("A rotation needs one new password."),
+        (None, Some(password)) => User { password: password.clone(), old_password: None, ..old.clone() },
+        (None, None) => old.clone(),
+    };
+    Ok(User {
         user_status: info.status().unwrap_or(old.user_status),
         user_type: info.user_type().unwrap_or(old.user_type),
-        ..old.clone()
-    }
+        ..user
+    })
 }
 
 /// Reads the user in a body. The name in it does not count.
@@ -135,7 +145,8 @@ fn user_info(name: &str, body: &[u8]) -> Result<UserInfo, Answer> {
     let info: UserInfo = read_json(body)
         .map_err(|what| Answer::new(SYSTEM_ERROR, format!("The body of user can not be read: {what}")))?;
     info.check_spelling().map_err(|remark| Answer::new(INVALID_PARAMETER, remark))?;
-    let checked = info.password.iter().try_for_each(|password| password.check_new());
+    let mut passwords = info.password.iter().chain(info.rotation.iter().map(|rotation| &rotation.password));
+    let checked = passwords.try_for_each(|password| password.check_new());
     checked.map_err(|error| Answer::new(INVALID_PARAMETER, error.to_string()))?;
     Ok(info)
 }

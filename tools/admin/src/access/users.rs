@@ -1,6 +1,8 @@
 //! Users.
 
-use auth::{Password, UserStatus, UserType};
+use std::time::Duration;
+
+use auth::{OldPasswordStatus, Password, PasswordRotation, UserStatus, UserType};
 use remoting::header::{BROKER_USER, CreateUser, DeleteUser, GetUser, ListUsers, UpdateUser};
 use remoting::{Command, RequestCode};
 use serde::{Deserialize, Serialize};
@@ -21,6 +23,9 @@ pub struct User {
     pub user_type: Option<String>,
     /// `enable` or `disable`.
     pub user_status: Option<String>,
+    /// What the responding broker knows about an old password that is still valid. A change ignores it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub old_password_status: Option<OldPasswordStatus>,
 }
 
 impl User {
@@ -51,7 +56,7 @@ impl User {
     /// The body of a request, with the password.
     fn to_body(&self) -> Result<String, Error> {
         self.validate()?;
-        let User { username, password, user_type, user_status } = self;
+        let User { username, password, user_type, user_status, .. } = self;
         let body =
             json!({"username": username, "password": password, "userType": user_type, "userStatus": user_status});
         Ok(body.to_string())
@@ -90,6 +95,22 @@ impl Admin {
         let header = UpdateUser { username: Some(user.username.as_str().into()) };
         let request = Command::request(RequestCode::AUTH_UPDATE_USER).header(&header).body(user.to_body()?);
         self.call(address, request).await.map(drop)
+    }
+
+    /// Gives a user a new password, and keeps the present one valid for `keep_old`.
+    pub async fn rotate_password(
+        &self,
+        address: &str,
+        name: &str,
+        password: &Password,
+        keep_old: Duration,
+    ) -> Result<(), Error> {
+        let body = json!({"username": name, "rotation": PasswordRotation::new(password.clone(), keep_old)});
+        let request = Command::request(RequestCode::AUTH_UPDATE_USER).header(&UpdateUser { username: Some(name.into()) });
+        if self.call(address, request.body(body.to_string())).await?.body.is_empty() {
+            return Err(Error::Failed(format!("{address} is too old to keep two passwords, and has changed nothing")));
+        }
+        Ok(())
     }
 
     /// Deletes a user with its ACL. A missing user is no error.

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::plan::FirstOffsets;
-use super::schema::{OTHER_RULES, PERM, WRITE_QUEUES};
+use super::schema::{OTHER_RULES, PASSWORD, PERM, WRITE_QUEUES};
 use super::{Change, Kind, Plan, Settings};
 use crate::access::{Acl, Policy, PolicyEntry, User};
 use crate::topics::{ORDER_NAMESPACE, retry_topic, unless_missing};
@@ -131,7 +131,9 @@ impl Admin {
                 if change.is_creation() {
                     self.create_user(address, &user).await
                 } else {
-                    self.update_user(address, &user).await
+                    // A request with the unchanged password would end an old one that clients still use.
+                    let is_new = change.old.as_ref().and_then(|old| old.get(PASSWORD)) != change.new.get(PASSWORD);
+                    self.update_user(address, &User { password: user.password.filter(|_| is_new), ..user }).await
                 }
             }
             Kind::Acl | Kind::DefaultAcl => {

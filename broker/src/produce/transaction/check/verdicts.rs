@@ -237,7 +237,7 @@ impl Checker {
         // topic.
         let is_suitable = |producer: &Client| {
             !notes.deaf.contains(&producer.conn.id())
-                && self.parts.users.may_publish(producer.user.as_deref(), producer.conn.peer().ip(), topic)
+                && self.parts.users.may_publish(producer.user(), producer.conn.peer().ip(), topic)
         };
         let check = TransactionCheck {
             topic,

@@ -148,7 +148,15 @@ impl States {
     fn read_user(&self, name: &str) -> Option<State> {
         let current = self.users.directory.as_ref()?.current();
         let user = current.user(name);
-        let describe = |user: &auth::User| json!({"userType": user.user_type.name(), "userStatus": user.user_status.name(), "policies": current.describe_policies(name)});
+        let describe = |user: &auth::User| {
+            let policies = current.describe_policies(name);
+            let mut value =
+                json!({"userType": user.user_type.name(), "userStatus": user.user_status.name(), "policies": policies});
+            if let Some(old) = user.valid_old_password() {
+                value["oldPasswordExpiresAt"] = json!(old.expires_at);
+            }
+            value
+        };
         Some(State { value: json!(user.map(describe)), password: user.map(|user| user.password.clone()) })
     }
 }

@@ -169,7 +169,7 @@ impl Handler for Heartbeat {
             id: heartbeat.client_id.unwrap_or_default().into(),
             language: cx.request().language,
             version: cx.request().version,
-            user: principal.user().map(Into::into),
+            account: principal.account().cloned(),
         };
         let fingerprint = heartbeat.heartbeat_fingerprint;
         let without_sub = heartbeat.without_sub && fingerprint != 0;

@@ -1,7 +1,9 @@
 //! Users. As in Java, the text of `getUser` and `listUser` shows passwords to a super user; JSON never does.
 
+use std::time::Duration;
+
 use admin::access::{Password, User};
-use admin::{Error, Replicas};
+use admin::{Error, PerBroker, Replicas, time};
 
 use super::{FROM, TO, change, copy_all, items};
 use crate::commands::broker::{BROKER, MASTERS, MASTERS_AND_SLAVES};
@@ -35,12 +37,33 @@ pub(super) const GET_USER: Command = Command::query("getUser", "Shows a user", |
 
 async fn get(context: &Context) -> Result<(), Failure> {
     let (admin, name, masters) = (context.admin()?, context.required("u")?, context.brokers(Replicas::Masters).await?);
-    let outcomes = admin.each(masters, |master| async move { admin.user(&master.address, name).await }).await;
+    let ask = |broker: admin::Broker| async move { admin.user(&broker.address, name).await };
+    let mut outcomes = admin.each(masters, ask).await;
+    if outcomes.successes().any(|(_, user)| user.as_ref().is_some_and(|user| user.old_password_status.is_some())) {
+        // Clients also log in at replicas.
+        outcomes = admin.each(context.brokers(Replicas::Expected).await?, ask).await;
+    }
     let user = outcomes.successes().find_map(|(_, user)| user.as_ref());
     if user.is_none() && outcomes.is_complete() {
         return Err(not_found(name).into());
     }
-    context.emit_outcomes(&outcomes, |out| user.into_iter().for_each(|user| print_users(out, [user])))
+    context.emit_outcomes(&outcomes, |out| {
+        user.into_iter().for_each(|user| print_users(out, [user]));
+        print_old_password(out, &outcomes);
+    })
+}
+
+fn print_old_password(out: &mut Out, users: &PerBroker<Option<User>>) {
+    let statuses = users.successes().filter_map(|(broker, user)| Some((broker, user.as_ref()?.old_password_status?)));
+    let statuses = Vec::from_iter(statuses);
+    let Some(expires_at) = statuses.iter().map(|(_, status)| status.expires_at).max() else { return };
+    outln!(out, "The old password is valid until {}.", time::with_zone(expires_at.0));
+    for (broker, status) in statuses {
+        match status.last_use {
+            Some(last) => outln!(out, "{broker}: last used at {} from {}", time::with_zone(last.time.0), last.address),
+            None => outln!(out, "{broker}: not used since {}", time::with_zone(status.observed_since.0)),
+        }
+    }
 }
 
 fn print_users<'a>(out: &mut Out, users: impl IntoIterator<Item = &'a User>) {
@@ -73,13 +96,27 @@ pub(super) const UPDATE_USER: Command =
         PASSWORD,
         USER_TYPE,
         Opt::value("s", "userStatus", "enable or disable"),
+        Opt::added("keep-old", "with -p, also accepts the present password for this time, such as 24h"),
     ])
     .one_of(&["c", "b"])
-    .one_of(&["p", "t", "s"]);
+    .one_of(&["p", "t", "s"])
+    .details("Without --keep-old, -p ends all other passwords at once. getUser shows who still uses an old one.");
 
 async fn update(context: &Context) -> Result<(), Failure> {
     let (admin, user) = (context.admin()?, user(context, context.get("s"))?);
-    change(context, "update user", async |address| admin.update_user(address, &user).await).await
+    let rotation = match (context.duration("keep-old")?, &user.password) {
+        (Some(_), None) => return Err(Failure::usage("--keep-old needs the new password in -p")),
+        // A bare number would mean seconds, and end the old password before any client has moved.
+        (Some(keep_old), _) if keep_old == Duration::ZERO || context.parse::<f64>("keep-old").is_ok() => {
+            return Err(context.invalid("keep-old", "a duration with a unit, such as 24h"));
+        }
+        (keep_old, password) => password.as_ref().zip(keep_old),
+    };
+    let update = async |address: &str| match rotation {
+        Some((password, keep_old)) => admin.rotate_password(address, &user.username, password, keep_old).await,
+        None => admin.update_user(address, &user).await,
+    };
+    change(context, "update user", update).await
 }
 
 fn user(context: &Context, status: Option<&str>) -> Result<User, Failure> {
@@ -88,6 +125,7 @@ fn user(context: &Context, status: Option<&str>) -> Result<User, Failure> {
         password: context.get("p").map(Password::new),
         user_type: context.get("t").filter(|kind| !kind.is_empty()).map(str::to_owned),
         user_status: status.map(str::to_owned),
+        old_password_status: None,
     };
     user.validate().map_err(Failure::usage)?;
     Ok(user)

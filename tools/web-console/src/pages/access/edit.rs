@@ -73,7 +73,7 @@ pub(super) async fn create_user(request: &Request) -> Result<Done, Failure> {
         username: name.to_owned(),
         password: Some(Password::new(request.text("password"))),
         user_type: request.get("type").map(str::to_owned),
-        user_status: None,
+        ..User::default()
     };
     user.validate()?;
     let existing = find_user(request, &cluster, name).await;

@@ -73,7 +73,7 @@ impl Listed {
     fn is_throttled_by(&self, throttle: &Throttle) -> bool {
         let is_sender = |(Member { client, .. }, _): &(Member, _)| {
             let addresses = [client.conn.peer(), client.conn.client()].map(|address| address.ip().to_string());
-            client.user.as_deref() == throttle.user.as_deref()
+            client.user() == throttle.user.as_deref()
                 && throttle.address.as_ref().is_none_or(|address| addresses.contains(address))
         };
         self.topics.iter().any(|topic| Some(&topic.topic_name) == throttle.topic.as_ref())
@@ -270,7 +270,7 @@ fn member((Member { client, seen }, subscriptions): (Member, Option<Subscription
         heartbeat_age: Some(u64::try_from(now_millis() - seen).unwrap_or(0)),
         language: client.language.name().to_owned(),
         subscriptions,
-        user: client.user.as_deref().map(str::to_owned),
+        user: client.user().map(str::to_owned),
         version: client.version,
     }
 }
