@@ -130,9 +130,13 @@ async fn a_heartbeat_claims_a_client_id_that_has_become_free() {
     let peers = [TestClient::new(running.addr()), TestClient::new(running.addr())];
     peers[0].heartbeat("old", "G", &["T"]).await;
     peers[1].heartbeat("new", "G", &["T"]).await;
+    let account = |name: &str| {
+        let user = format!(r#"{{"username":"{name}","password":"secret"}}"#);
+        auth::Snapshot::of_user(user.as_bytes(), b"").unwrap().account(name).cloned()
+    };
     let client = |conn: &str, id: &str, user: &str| broker::clients::Client {
         id: id.into(),
-        user: Some(user.into()),
+        account: account(user),
         ..clients.consumers.client("G", conn).unwrap()
     };
     let owns_after_heartbeat = |client: &broker::clients::Client| {

@@ -175,7 +175,10 @@ impl Link {
         let response = self.request(request, timeout).await?;
         // The same code stands for a topic that is not readable or writable.
         let denial = response.remark.as_deref().filter(|_| response.code == ResponseCode::NO_PERMISSION.0);
-        match denial.zip(user).filter(|(remark, user)| remark.starts_with(&format!("User:{user} "))) {
+        let is_about_client = |(remark, user): &(&str, &str)| {
+            remark.starts_with(&format!("User:{user} ")) || *remark == auth::Refusal::WrongSignature.to_string()
+        };
+        match denial.zip(user).filter(is_about_client) {
             Some((remark, _)) => Err(Error::new(Code::Unauthorized, remark)),
             None => Ok(response),
         }

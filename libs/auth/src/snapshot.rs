@@ -216,13 +216,21 @@ impl Account {
     /// `earlier` is the account that this one replaces.
     fn new(user: User, policies: &[Policy], earlier: Option<&Account>) -> Account {
         let with_old_password = user.valid_old_password().map(|old| {
-            let same = earlier.and_then(|it| it.with_old_password.as_ref()).filter(|it| it.user.password == old.password);
+            let same =
+                earlier.and_then(|it| it.with_old_password.as_ref()).filter(|it| it.user.password == old.password);
             let usage = same.and_then(|it| it.usage.clone()).unwrap_or_else(|| Arc::new(PasswordUsage::new()));
             let user = User { password: old.password.clone(), old_password: None, ..user.clone() };
             Arc::new(Account { usage: Some(usage), ..Account::new(user, policies, None) })
         });
         let key = Key::new(&user.password);
-        Account { key, rights: Rights::new(policies), user, with_old_password, usage: None, login_proof: OnceLock::new() }
+        Account {
+            key,
+            rights: Rights::new(policies),
+            user,
+            with_old_password,
+            usage: None,
+            login_proof: OnceLock::new(),
+        }
     }
 
     fn with_valid_old_password(&self) -> Option<&Arc<Account>> {

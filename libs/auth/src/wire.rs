@@ -32,7 +32,7 @@ pub(crate) struct UserInfo {
 }
 
 impl UserInfo {
-    pub(crate) fn new(users: &Snapshot, user: &User, with_password: bool) -> UserInfo {
+    pub(crate) fn new(user: &User, with_password: bool) -> UserInfo {
         UserInfo {
             password: with_password.then(|| user.password.clone()),
             user_status: Some(user.user_status.name().to_owned()),
@@ -40,7 +40,15 @@ impl UserInfo {
             username: Some(user.username.clone()),
             rotation: None,
             old_password: user.valid_old_password().filter(|_| with_password).cloned(),
+            old_password_status: None,
+        }
+    }
+
+    /// As [`UserInfo::new`], with what `users` know about an old password.
+    pub(crate) fn with_status(users: &Snapshot, user: &User, with_password: bool) -> UserInfo {
+        UserInfo {
             old_password_status: users.old_password_status(&user.username),
+            ..UserInfo::new(user, with_password)
         }
     }
 
@@ -48,7 +56,11 @@ impl UserInfo {
     pub(crate) fn into_user(self) -> Option<User> {
         let user_status = self.status().unwrap_or(UserStatus::Enable);
         let user_type = self.user_type().unwrap_or(UserType::Normal);
-        Some(User { user_status, old_password: self.old_password, ..User::new(self.username?, self.password?, user_type) })
+        Some(User {
+            user_status,
+            old_password: self.old_password,
+            ..User::new(self.username?, self.password?, user_type)
+        })
     }
 
     /// Rejects an unknown status or type, which Java ignores.

@@ -70,7 +70,8 @@ impl Gateway {
         let (client, signature) = (client(session, request), request.get(SIGNATURE).unwrap_or_default());
         let fields = || request.fields.iter().map(|(name, value)| (name, value.as_str()));
         let signed = Signed { version: request.version, body: &request.body };
-        let account = self.users.authenticate(client, |users| users.authenticate(client.user, signature, fields, signed));
+        let account =
+            self.users.authenticate(client, |users| users.authenticate(client.user, signature, fields, signed));
         Ok(Some(account.await?))
     }
 

@@ -70,7 +70,8 @@ impl Gateway {
         // A broker's notice of the new member must find the groups.
         let time = Instant::now();
         *session.heartbeat.lock() = Some(Heartbeat { hash: 0, time, groups, _held: held });
-        brokers.extend(self.join_producer_groups(session, &data.client_id, producer_groups).await?);
+        let client_id = data.client_id.as_deref().unwrap_or_default();
+        brokers.extend(self.join_producer_groups(session, client_id, producer_groups).await?);
         for broker in brokers {
             _ = session.link(&broker).await;
         }

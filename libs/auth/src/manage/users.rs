@@ -57,7 +57,7 @@ impl Directory {
         // The body tells the sender that this broker knows rotations.
         let current = self.current();
         match current.user(name).filter(|_| info.rotation.is_some() && changed.code == SUCCESS) {
-            Some(user) => Answer::with(&UserInfo::new(&current, user, false)),
+            Some(user) => Answer::with(&UserInfo::with_status(&current, user, false)),
             None => changed,
         }
     }
@@ -94,7 +94,9 @@ impl Directory {
         let (Some(old), current) = (before.user(name), self.current()) else { return false };
         let new = current.user(name).filter(|new| *new != old);
         match update {
-            Some(body) => user_info(name, body).is_ok_and(|info| updated(old, &info).is_ok_and(|user| new == Some(&user))),
+            Some(body) => {
+                user_info(name, body).is_ok_and(|info| updated(old, &info).is_ok_and(|user| new == Some(&user)))
+            }
             None => current.user(name).is_none(),
         }
     }
@@ -106,7 +108,7 @@ impl Directory {
         }
         let current = self.current();
         match current.user(name) {
-            Some(user) => Answer::with(&UserInfo::new(&current, user, is_super(&current, by))),
+            Some(user) => Answer::with(&UserInfo::with_status(&current, user, is_super(&current, by))),
             None => Answer::success(),
         }
     }
@@ -117,7 +119,7 @@ impl Directory {
         let with_passwords = is_super(&current, by);
         let filter = if filter.trim().is_empty() { "" } else { filter };
         let found = current.users().filter(|user| user.username.contains(filter));
-        let found: Vec<_> = found.map(|user| UserInfo::new(&current, user, with_passwords)).collect();
+        let found: Vec<_> = found.map(|user| UserInfo::with_status(&current, user, with_passwords)).collect();
         if found.is_empty() { Answer::success() } else { Answer::with(&found) }
     }
 }

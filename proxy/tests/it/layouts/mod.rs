@@ -31,6 +31,7 @@ mod model;
 mod namespaces;
 mod order;
 mod outages;
+mod passwords;
 mod receives;
 mod retirement;
 mod site;

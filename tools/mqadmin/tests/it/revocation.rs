@@ -49,11 +49,12 @@ async fn a_change_fails_and_names_the_replica_group_that_is_down() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_broker_does_not_bring_back_a_replaced_first_password() {
     let mut cluster = Cluster::builder().masters(2).authentication().start().await;
-    cluster.mqadmin().ok(&format!("updateUser -c C1 -u {} -p replaced", ADMIN.0)).await;
+    let (mqadmin, first) = (cluster.mqadmin(), cluster.addr(0));
     let broker = cluster.broker(1);
     broker.stop().await;
     broker.wipe();
-    for _ in 0..2 {
+    for option in ["--keep-old 1h", ""] {
+        mqadmin.ok(&format!("updateUser -b {first} -u {} -p replaced {option}", ADMIN.0)).await;
         broker.spawn();
         assert!(!broker.wait_for_exit().await.success());
         assert_has(&broker.log(), &["rejects the user rmqadmin", "initAuthenticationUser"]);
