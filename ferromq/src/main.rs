@@ -5,6 +5,7 @@ mod banner;
 mod child;
 mod cluster;
 mod external;
+mod init;
 mod options;
 mod programs;
 mod shadow;

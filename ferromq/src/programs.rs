@@ -54,6 +54,12 @@ const SUBPROGRAMS: &[Subprogram] = &[
         main: tier::cli::main,
     },
     Subprogram {
+        subcommand: "init",
+        executable: None,
+        about: "Writes the files of a secure cluster, for each of its machines",
+        main: crate::init::main,
+    },
+    Subprogram {
         subcommand: "cluster",
         executable: None,
         about: "Runs three replicas with automatic failover on this machine, to try it",

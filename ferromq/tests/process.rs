@@ -4,6 +4,8 @@
 mod check;
 #[path = "process/cluster.rs"]
 mod cluster;
+#[path = "process/init.rs"]
+mod init;
 #[path = "process/permissions.rs"]
 mod permissions;
 #[path = "process/platforms.rs"]

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use super::{Ferromq, ferromq_through};
 
-const USUAL_UMASK: [&str; 3] = ["-c", r#"umask 022 && exec "$@""#, "sh"];
+pub(super) const USUAL_UMASK: [&str; 3] = ["-c", r#"umask 022 && exec "$@""#, "sh"];
 
 /// Returns the permissions of a path and of everything below it.
-fn modes(path: &Path) -> Vec<(String, u32)> {
+pub(super) fn modes(path: &Path) -> Vec<(String, u32)> {
     let children = std::fs::read_dir(path).into_iter().flatten().flat_map(|entry| modes(&entry.unwrap().path()));
     children.chain([(path.display().to_string(), path.metadata().unwrap().permissions().mode() & 0o777)]).collect()
 }
