@@ -49,12 +49,18 @@ impl<'a> Origin<'a> {
         let address = request.fields.get(ADDRESS)?.to_cow().parse().ok()?;
         let field = |name| request.fields.get(name).map(Text::to_cow);
         let proof = field(SIGNED_TEXT).zip(field(Origin::SIGNATURE_FIELD));
-        Some(Origin { user: field(USER), address, proof: proof.map(|(text, signature)| LoginProof { text, signature }) })
+        Some(Origin {
+            user: field(USER),
+            address,
+            proof: proof.map(|(text, signature)| LoginProof { text, signature }),
+        })
     }
 
     /// Names this client in a request, in place of any that it names already.
     pub fn write_to(&self, request: &mut Command) {
-        request.fields.retain(|(name, _)| ![USER, ADDRESS, SIGNED_TEXT, Origin::SIGNATURE_FIELD].contains(&name.as_str()));
+        request
+            .fields
+            .retain(|(name, _)| ![USER, ADDRESS, SIGNED_TEXT, Origin::SIGNATURE_FIELD].contains(&name.as_str()));
         request.fields.push((ADDRESS.to_owned(), self.address.to_string()));
         request.fields.extend(self.user.as_deref().map(|user| (USER.to_owned(), user.to_owned())));
         if let Some(LoginProof { text, signature }) = self.proof.as_ref().filter(|_| self.user.is_some()) {

@@ -97,6 +97,15 @@ pub struct NamesrvLink {
     conflicts: Mutex<BTreeMap<String, String>>,
 }
 
+/// Why the route of a topic remains.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RouteDeletionError {
+    #[error("this broker still has the topic")]
+    TopicExists,
+    #[error("the name server {0} has not deleted the route")]
+    NameServer(String),
+}
+
 impl NamesrvLink {
     /// Creates the link; the first request is sent by [`NamesrvLink::register_all`].
     pub(crate) fn new(
@@ -200,18 +209,26 @@ impl NamesrvLink {
 
     /// Deletes the next queued route. One at a time, so that many do not hold up registrations and heartbeats.
     async fn delete_next_route(&self) {
-        let _turn = self.turn.lock().await;
         let Some(topic) = self.deleted.lock().pop_first() else { return };
         self.changed.notify_one();
-        if self.tables.topics.contains(&topic) {
-            return;
+        if let Err(RouteDeletionError::NameServer(namesrv)) = self.delete_route(&topic).await {
+            tracing::warn!(namesrv, topic, "the route of a deleted retry topic remains; use `mqadmin deleteTopic`");
         }
-        let command = requests::delete_topic(&self.tables.identity, &topic);
+    }
+
+    /// Deletes the route of a topic that this broker does not have, as [`NamesrvLink::delete_routes`] does later.
+    pub(crate) async fn delete_route(&self, topic: &str) -> Result<(), RouteDeletionError> {
+        let _turn = self.turn.lock().await;
+        if self.tables.topics.contains(topic) {
+            return Err(RouteDeletionError::TopicExists);
+        }
+        let command = requests::delete_topic(&self.tables.identity, topic);
         for (namesrv, response) in self.servers.send(&self.servers.reachable(), &command, SHORT_TIMEOUT).await {
             if !response.is_ok_and(|response| response.code == ResponseCode::SUCCESS.0) {
-                tracing::warn!(namesrv, topic, "the route of a deleted retry topic remains; use `mqadmin deleteTopic`");
+                return Err(RouteDeletionError::NameServer(namesrv.to_string()));
             }
         }
+        Ok(())
     }
 
     /// Registers the queued topics. Returns when all name servers that can be reached have them.

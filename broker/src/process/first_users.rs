@@ -75,5 +75,8 @@ async fn has_other_password(client: &Client, user: &User, master: &str) -> bool 
     let request = Command::request(RequestCode::AUTH_GET_USER).field("username", &user.username);
     let Ok(response) = client.call(master, request, REQUEST_TIMEOUT).await else { return false };
     let stored = serde_json::from_slice::<admin::access::User>(&response.body).ok();
-    stored.filter(|it| it.old_password_status.is_some()).and_then(|it| it.password).is_some_and(|it| it != user.password)
+    stored
+        .filter(|it| it.old_password_status.is_some())
+        .and_then(|it| it.password)
+        .is_some_and(|it| it != user.password)
 }

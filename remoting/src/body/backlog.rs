@@ -21,7 +21,7 @@ pub enum Part {
     Subscriptions,
     /// [`Backlog::blocked`] and [`Backlog::overdue`].
     Blocked,
-    /// [`Backlog::pending`] and the fields after it. It needs Get on the cluster.
+    /// [`Backlog::subscriptions`], [`Backlog::pending`] and the fields after it. It needs Get on the cluster.
     Pending,
 }
 

@@ -24,6 +24,7 @@ pub mod lite;
 pub mod location;
 pub mod lock;
 pub mod message_queue;
+pub mod named_metadata;
 mod number;
 pub mod offset_table;
 pub mod permissions;

@@ -129,6 +129,8 @@ fn every_request_code_is_javas() {
     javas.insert("SKIP_MESSAGE".to_owned(), 900_017);
     javas.insert("GET_REPLICA_GROUPS".to_owned(), 900_018);
     javas.insert("CHECK_PERMISSIONS".to_owned(), 900_019);
+    javas.insert("GET_NAMED_METADATA".to_owned(), 900_020);
+    javas.insert("DELETE_TOPIC_ROUTE".to_owned(), 900_021);
     assert_eq!(ours, javas);
 }
 

@@ -6,7 +6,7 @@ mod plain_acl;
 mod users;
 
 pub(crate) use acls::Policy;
-pub use acls::{Acl, PolicyEntry, check_resource};
+pub use acls::{Acl, PolicyEntry, PolicyKind, check_resource};
 pub use auth::Password;
 pub use permissions::{Operation, Permissions};
 pub use users::User;

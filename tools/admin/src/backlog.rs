@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use remoting::body::backlog::{Backlog, Part, Subscription};
 use remoting::{Command, RequestCode, ResponseCode};
 
-use crate::{Admin, Error};
+use crate::topics::is_group_topic;
+use crate::{Admin, Broker, Error, Replicas, Target};
+
+pub(crate) type SubscriptionsByMaster = BTreeMap<Broker, Vec<Subscription>>;
 
 impl Admin {
     /// `None` if the broker does not have the request. `others` are the subscriptions of [`elsewhere`].
@@ -26,6 +29,33 @@ impl Admin {
             Err(error) if error.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns all that a master has yet to deliver, also to the groups that have never reached it.
+    pub(crate) async fn pending_backlog(
+        &self,
+        master: &Broker,
+        all: &SubscriptionsByMaster,
+    ) -> Result<Option<Backlog>, Error> {
+        let others = elsewhere(all.get(master).map_or(&[], Vec::as_slice), all.values().flatten());
+        self.backlog(&master.address, Part::Pending, None, &others).await
+    }
+
+    /// Fails unless all masters respond, because their groups may have messages on any broker.
+    pub(crate) async fn all_subscriptions(&self) -> Result<SubscriptionsByMaster, Error> {
+        let masters = self.brokers(&Target::All, Replicas::Masters).await?;
+        let outcomes = self.each(masters, |master| async move { self.subscriptions(&master.address).await }).await;
+        outcomes.into_iter().map(|(master, subscriptions)| Ok((master, subscriptions?))).collect()
+    }
+
+    /// A Java broker tells only where groups have offsets.
+    async fn subscriptions(&self, address: &str) -> Result<Vec<Subscription>, Error> {
+        if let Some(backlog) = self.backlog(address, Part::Subscriptions, None, &[]).await? {
+            return Ok(backlog.subscriptions);
+        }
+        let offsets = self.stored_offsets(address).await?;
+        let pairs = offsets.keys().filter(|(topic, _)| !is_group_topic(topic));
+        Ok(pairs.map(|(topic, group)| Subscription::new(group, topic, 0, true)).collect())
     }
 }
 

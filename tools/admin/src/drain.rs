@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use remoting::body::backlog::{DRAINING, Part, Subscription};
+use remoting::body::backlog::{DRAINING, Part};
 pub use remoting::body::backlog::{Pending, State};
 use remoting::body::topic::PERM_WRITE;
 use remoting::sharding::{LayoutResponse, QueueLayout};
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::Serialize;
 
-use crate::backlog::elsewhere;
 use crate::partial::MAX_CONCURRENT_REQUESTS;
-use crate::topics::{is_group_topic, unless_missing};
+use crate::topics::unless_missing;
 use crate::{Admin, Broker, Error, Replicas, Target, time};
 
 /// What a drain means for the topics that the broker accepts messages for.
@@ -151,15 +150,10 @@ impl Admin {
     /// # Errors
     /// A master does not respond: its groups may have messages there.
     pub async fn drain_status(&self, name: &str, ignored_groups: &[&str]) -> Result<DrainStatus, Error> {
-        let masters = self.brokers(&Target::All, Replicas::Masters).await?;
-        let index =
-            masters.iter().position(|it| it.name == name).ok_or_else(|| Error::NotFound(format!("broker {name}")))?;
-        let broker = masters[index].clone();
-        let subscriptions = self.each(masters, |master| async move { self.subscriptions(&master.address).await }).await;
-        let subscriptions = subscriptions.into_values()?;
-        let others = elsewhere(&subscriptions[index], subscriptions.iter().flatten());
-        let backlog =
-            self.backlog(&broker.address, Part::Pending, None, &others).await?.ok_or_else(|| unsupported(name))?;
+        let subscriptions = self.all_subscriptions().await?;
+        let broker = subscriptions.keys().find(|it| it.name == name).cloned();
+        let broker = broker.ok_or_else(|| Error::NotFound(format!("broker {name}")))?;
+        let backlog = self.pending_backlog(&broker, &subscriptions).await?.ok_or_else(|| unsupported(name))?;
         let is_ignored =
             |pending: &Pending| pending.group.as_deref().is_some_and(|group| ignored_groups.contains(&group));
         let (ignored, pending) = backlog.pending.into_iter().partition(is_ignored);
@@ -179,16 +173,6 @@ impl Admin {
             unconfirmed_layouts: unconfirmed.into_iter().flatten().collect(),
             broker,
         })
-    }
-
-    /// A Java broker tells only where groups have offsets.
-    async fn subscriptions(&self, address: &str) -> Result<Vec<Subscription>, Error> {
-        if let Some(backlog) = self.backlog(address, Part::Subscriptions, None, &[]).await? {
-            return Ok(backlog.subscriptions);
-        }
-        let offsets = self.stored_offsets(address).await?;
-        let pairs = offsets.keys().filter(|(topic, _)| !is_group_topic(topic));
-        Ok(pairs.map(|(topic, group)| Subscription::new(group, topic, 0, true)).collect())
     }
 
     /// Shows the drained broker's layout of a topic to its other brokers. Returns whether they all have it now.

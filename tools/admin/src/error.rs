@@ -148,6 +148,11 @@ impl Error {
             || matches!(self, Error::Rejected { remark, .. } if remark.starts_with("org.apache.rocketmq.acl.common.AclException"))
     }
 
+    /// Whether only a super user may send the request. An earlier release says so of each request that it lacks.
+    pub(crate) fn is_for_super_users(&self) -> bool {
+        matches!(self, Error::Rejected { remark, .. } if remark.contains("only super users may send it"))
+    }
+
     /// Whether the server's version lacks the request.
     pub fn is_unsupported(&self) -> bool {
         self.code() == Some(ResponseCode::REQUEST_CODE_NOT_SUPPORTED)

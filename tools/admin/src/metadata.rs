@@ -8,12 +8,15 @@ mod execute;
 mod file;
 mod hazards;
 mod ineffective;
+mod named;
 mod nested;
 mod omitted;
 mod parse;
 mod plan;
+mod prune;
 mod read;
 mod schema;
+mod secrets;
 #[cfg(test)]
 mod tests;
 mod tier_expiry;
@@ -31,6 +34,7 @@ pub use self::hazards::Hazard;
 pub use self::ineffective::policy_problem;
 pub use self::omitted::{KeptSettings, Replacement};
 pub use self::plan::{Change, Patch, Plan};
+pub use self::prune::{Pruning, Removal};
 pub(crate) use self::read::{Metadata, Offsets};
 pub use self::schema::Kind;
 use self::schema::{ATTRIBUTES, PASSWORD, PERM};
@@ -64,6 +68,15 @@ impl Record {
         match self.kind {
             Kind::Topic => Some(&self.name),
             Kind::Mode | Kind::Ban => self.target.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// The user that it is about.
+    fn user(&self) -> Option<&str> {
+        match self.kind {
+            Kind::User => Some(&self.name),
+            Kind::Acl | Kind::DefaultAcl => auth::user_of(&self.name),
             _ => None,
         }
     }

@@ -18,6 +18,7 @@ use serde::Serialize;
 
 pub use self::names::*;
 pub use self::stats::{Queue, QueueStats, TopicStats};
+use crate::access::Operation;
 use crate::paging::Page;
 use crate::partial::{MAX_CONCURRENT_REQUESTS, Survey, ask};
 use crate::{Admin, Broker, Error, Partial, PerBroker, Replicas, Target, json_body};
@@ -107,13 +108,14 @@ impl Admin {
     /// broker fails, so that the rest of the topic remains visible.
     pub async fn delete_topic(&self, cluster: &str, topic: &str) -> Result<PerBroker<()>, Error> {
         let brokers = self.brokers(&Target::Cluster(cluster.to_owned()), Replicas::Masters).await?;
-        // A name server that would reject the deletion rejects this read too, and then no message is deleted.
-        let probes = self.call_each_name_server(Command::request(RequestCode::GET_NAMESRV_CONFIG)).await?;
-        if let Some(denial) = probes.into_iter().find_map(|(_, result)| result.err().filter(Error::is_denied)) {
-            return Err(denial);
-        }
+        let route_deleter = self.route_deleter(&brokers, topic).await?;
         let deleted = ask(&brokers, |broker| self.delete_topic_at(&broker.address, topic)).await.brokers;
-        if deleted.is_complete() {
+        if !deleted.is_complete() {
+            return Ok(deleted);
+        }
+        if let Some(broker) = route_deleter {
+            self.call(&broker.address, Command::request(RequestCode::DELETE_TOPIC_ROUTE).field("topic", topic)).await?;
+        } else {
             let header = header::DeleteTopicFromNamesrv {
                 topic: topic.into(),
                 cluster_name: Some(cluster.into()),
@@ -123,6 +125,25 @@ impl Admin {
             self.call_each_name_server(request).await?.into_values()?;
         }
         Ok(deleted)
+    }
+
+    /// Returns the broker that deletes a topic's route if the name servers would reject this client. If no broker can, it
+    /// fails, and then no message is deleted.
+    async fn route_deleter<'a>(&self, masters: &'a [Broker], topic: &str) -> Result<Option<&'a Broker>, Error> {
+        // A name server that would reject the deletion rejects this read too.
+        let probes = self.call_each_name_server(Command::request(RequestCode::GET_NAMESRV_CONFIG)).await?;
+        let Some(denial) = probes.into_iter().find_map(|(_, result)| result.err().filter(Error::is_denied)) else {
+            return Ok(None);
+        };
+        let operations = [Operation::DeleteRoute(topic), Operation::DeleteTopic(topic)];
+        for master in masters {
+            let Ok(permissions) = self.permissions(&master.address, &operations).await else { continue };
+            // A broker that denies the deletion itself names the missing permission.
+            if permissions.allows(operations[0]) || !permissions.allows(operations[1]) {
+                return Ok(Some(master));
+            }
+        }
+        Err(denial)
     }
 
     /// Deletes a topic with its messages from one broker.

@@ -53,5 +53,7 @@ fn changed_principal(users: &Arc<Users>, client: &Client, before: &Snapshot, aft
         true => users.checks.of_method(Rpc::Heartbeat.full_name()),
         false => users.checks.of_code(RequestCode::HEART_BEAT.0),
     };
-    Some(users.authenticate(level, user, client.conn.peer().ip(), RequestCode::HEART_BEAT, |current| current.revalidate(login)))
+    Some(users.authenticate(level, user, client.conn.peer().ip(), RequestCode::HEART_BEAT, |current| {
+        current.revalidate(login)
+    }))
 }

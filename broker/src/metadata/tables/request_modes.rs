@@ -91,7 +91,8 @@ impl RequestModes {
         self.table.file().save(|| encode(&self.snapshot(), true))
     }
 
-    fn snapshot(&self) -> MessageRequestModes {
+    /// All modes that were set.
+    pub(crate) fn snapshot(&self) -> MessageRequestModes {
         let by_topic = self.table.read().iter().map(|(topic, modes)| (topic.clone(), modes.clone())).collect();
         MessageRequestModes { message_request_mode_map: by_topic }
     }

@@ -40,6 +40,7 @@ impl BacklogCounter {
         if let Some(elapsed) = since_grace {
             std::thread::sleep(SETTLE_TIME.saturating_sub(elapsed));
         }
+        backlog.subscriptions.clone_from(&own);
         let (subscriptions, mut counts) = (self.merge(own, others), Counts::default());
         let appended = self.appended_messages();
         self.count_waiting(&mut counts);

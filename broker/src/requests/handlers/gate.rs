@@ -36,15 +36,6 @@ pub(super) const RECEIVES: [RequestCode; 4] = [
     RequestCode::POP_LITE_MESSAGE,
 ];
 
-/// Requests for which Java needs Get, and Sub is enough here. A denial of Sub does not take them from a user with Get.
-const LOOKUPS: [RequestCode; 5] = [
-    RequestCode::SEARCH_OFFSET_BY_TIMESTAMP,
-    RequestCode::GET_MAX_OFFSET,
-    RequestCode::GET_MIN_OFFSET,
-    RequestCode::GET_EARLIEST_MSG_STORETIME,
-    RequestCode::VIEW_MESSAGE_BY_ID,
-];
-
 /// Requests that reach every message of a shared retry topic, and so need the permission on all topics. A pull hides
 /// the messages of other owners.
 const UNFILTERED_READS: [RequestCode; 6] = [
@@ -171,7 +162,7 @@ impl Gate {
                 topic.name.take_if(|name| is_shared_retry_topic(&self.topics, name));
             }
         }
-        prefer_get(principal, request, &mut resources);
+        prefer_javas_action(principal, code, &mut resources);
         if self.users.directory.as_ref().is_some_and(Directory::follows_plain_acl) {
             relax_for_plain_acl(principal, code, &self.cluster, &mut resources);
         }
@@ -235,14 +226,21 @@ fn relax_for_plain_acl(principal: &Principal, code: RequestCode, cluster: &str, 
     }
 }
 
-/// Lets one of the [`LOOKUPS`] need only Get where the sender has that permission.
-pub(super) fn prefer_get(principal: &Principal, request: &Request<'_>, resources: &mut Resources<'_>) {
-    if LOOKUPS.contains(&RequestCode(request.code)) {
-        for resource in resources {
-            let get = Need { kind: resource.kind, name: resource.name.as_deref(), actions: &[Action::Get] };
-            if principal.authorize([get]).is_ok() {
-                resource.actions = &[Action::Get];
-            }
+/// Some requests need Sub on their topic, or the action that Java requires. Where the sender has that other permission, this
+/// leaves only it, so that a denial of Sub does not take the request away.
+pub(super) fn prefer_javas_action(principal: &Principal, code: RequestCode, resources: &mut [Resource<'_>]) {
+    let actions: &[Action] = match code {
+        RequestCode::SEARCH_OFFSET_BY_TIMESTAMP
+        | RequestCode::GET_MAX_OFFSET
+        | RequestCode::GET_MIN_OFFSET
+        | RequestCode::GET_EARLIEST_MSG_STORETIME
+        | RequestCode::VIEW_MESSAGE_BY_ID => &[Action::Get],
+        RequestCode::INVOKE_BROKER_TO_RESET_OFFSET | RequestCode::SKIP_MESSAGE => &[Action::Update],
+        _ => return,
+    };
+    for resource in resources {
+        if principal.authorize([Need { kind: resource.kind, name: resource.name.as_deref(), actions }]).is_ok() {
+            resource.actions = actions;
         }
     }
 }

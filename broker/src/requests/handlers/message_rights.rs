@@ -6,12 +6,13 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use remoting::RequestCode;
 use remoting::server::{Cx, Outcome};
 use store::Store;
 
 use super::access::{Access, Names, needs};
 use super::admission::respond_to_rejection;
-use super::gate::prefer_get;
+use super::gate::prefer_javas_action;
 use super::route::{OnReplica, Route};
 use crate::access::authorization::{Authorizer, Operation, Scope, topic_of_message};
 use crate::access::users::Users;
@@ -72,7 +73,9 @@ impl MessageRights {
         let is_found = Cell::new(false);
         let topic_at = |position| topic_of_message(&self.store, &self.topics, position).inspect(|_| is_found.set(true));
         let mut resources = needs(&self.access, request, &topic_at);
-        resources.iter_mut().for_each(|resources| prefer_get(&principal, request, resources));
+        resources
+            .iter_mut()
+            .for_each(|resources| prefer_javas_action(&principal, RequestCode(request.code), resources));
         if !is_found.get() && if_missing == IfMissing::LeaveToMaster {
             return None;
         }

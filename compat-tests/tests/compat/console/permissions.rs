@@ -106,6 +106,55 @@ fn pages_offer_only_the_actions_that_the_user_may_take() {
 }
 
 #[test]
+fn a_team_with_one_prefix_takes_every_action_on_its_own_topics_and_groups() {
+    let team = [
+        ("Topic:orders*", "All"),
+        ("Topic:%DLQ%billing*", "All"),
+        ("Group:billing*", "All"),
+        ("Group:TOOLS_CONSUMER", "Sub"),
+    ];
+    let cluster = start(Cluster::builder().masters(2).user(OWNER, &team), &["orders"]);
+    send(&cluster, 0, "orders", 2);
+    block_on(async { cluster.client(0).send("orders", 0, "UNIQ_KEY=AB;TIMER_DELAY_SEC=3600", "later").await });
+    let (_console, mut client) = open_console(&cluster, "");
+    client.log_in(OWNER.0, OWNER.1);
+    let reset_tab = "/group?name=billing&tab=reset";
+    let actions: [(&str, &str, &[(&str, &str)]); 13] = [
+        ("/topics/create", "/topics/create", &[("name", "orders-new"), ("queues", "1")]),
+        ("/topic?name=orders-new&tab=settings", "/topic/edit", &[("perm", "4")]),
+        ("/topic/produce?name=orders", "/topic/produce", &[("body", "text")]),
+        ("/message?topic=orders&broker=bk1&queue=0&offset=0", "/message/resend", &[]),
+        ("/messages/pending?topic=orders", "/message/cancel", &[]),
+        ("/groups/create", "/groups/create", &[("name", "billing-new")]),
+        ("/group?name=billing&tab=consumption", "/group/consumption", &[("retries", "4")]),
+        ("/group/skip?name=billing&topic=orders&broker=bk1&queue=0&offset=0", "/group/skip", &[]),
+        ("/dead-letters?group=billing", "/dead-letters/replay", &[("scope", "all"), ("mode", "pull")]),
+        (reset_tab, "/group/reset", &[("topic", "orders"), ("position", "latest")]),
+        (
+            &format!("{reset_tab}&topic=orders&broker=bk1&queue=0"),
+            "/group/reset-queue",
+            &[("position", "time"), ("time", "now-10m")],
+        ),
+        ("/group?name=billing-new", "/group/delete", &[]),
+        ("/topic?name=orders-new", "/topic/delete", &[]),
+    ];
+    for (page, action, fields) in actions {
+        let form = format!(r#"action="{action}""#);
+        until(&format!("{action} on {page}"), || client.get(page).body.contains(&form));
+        let mut response = client.submit(&client.get(page), action, fields);
+        if response.body.contains("Nothing has changed yet.") {
+            response = client.submit(&response, action, &[]);
+        }
+        let text = response.text();
+        assert!(response.status == 200 && !text.contains("no permission"), "{action}: {} {text}", response.status);
+    }
+    let changes = cluster.log(0);
+    for request in ["SKIP_MESSAGE", "RESET_OFFSET", "DELETE_SUBSCRIPTIONGROUP", "DELETE_TOPIC_IN_BROKER"] {
+        assert!(changes.lines().any(|line| line.contains(request) && line.contains(r#""user":"owner""#)), "{request}");
+    }
+}
+
+#[test]
 fn errors_in_users_and_rules_name_the_field_and_the_remedy() {
     let cluster = start(Cluster::builder().user(READER, &[("Topic:orders", "Get")]), &[]);
     let (_console, mut client) = open_console(&cluster, "");

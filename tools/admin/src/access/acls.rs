@@ -42,6 +42,15 @@ pub struct PolicyEntry {
     pub decision: String,
 }
 
+/// The policy that a rule belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PolicyKind {
+    /// Its rules decide first.
+    Custom,
+    /// Its rules apply where no custom rule does.
+    Default,
+}
+
 impl Acl {
     /// Creates an ACL with custom rules.
     pub fn new(subject: impl Into<String>, entries: Vec<PolicyEntry>) -> Acl {
@@ -146,12 +155,19 @@ impl Admin {
     }
 
     /// Deletes a subject's rule for one resource, or all its rules.
-    pub async fn delete_acl(&self, address: &str, subject: &str, resource: Option<&str>) -> Result<(), Error> {
+    pub async fn delete_acl(
+        &self,
+        address: &str,
+        subject: &str,
+        policy: Option<PolicyKind>,
+        resource: Option<&str>,
+    ) -> Result<(), Error> {
         // For a resource that it cannot parse, a Java broker deletes all rules.
         if let Some(resource) = resource.filter(|resource| Resource::parse(resource).is_none()) {
             return Err(Error::InvalidInput(format!("{resource:?} is not a resource, such as Topic:orders")));
         }
-        let header = DeleteAcl { subject: Some(subject.into()), policy_type: None, resource: resource.map(Into::into) };
+        let policy_type = policy.map(|policy| if policy == PolicyKind::Default { "Default" } else { "Custom" }.into());
+        let header = DeleteAcl { subject: Some(subject.into()), policy_type, resource: resource.map(Into::into) };
         self.call(address, Command::request(RequestCode::AUTH_DELETE_ACL).header(&header)).await.map(drop)
     }
 }

@@ -106,7 +106,8 @@ impl Admin {
         keep_old: Duration,
     ) -> Result<(), Error> {
         let body = json!({"username": name, "rotation": PasswordRotation::new(password.clone(), keep_old)});
-        let request = Command::request(RequestCode::AUTH_UPDATE_USER).header(&UpdateUser { username: Some(name.into()) });
+        let request =
+            Command::request(RequestCode::AUTH_UPDATE_USER).header(&UpdateUser { username: Some(name.into()) });
         if self.call(address, request.body(body.to_string())).await?.body.is_empty() {
             return Err(Error::Failed(format!("{address} is too old to keep two passwords, and has changed nothing")));
         }

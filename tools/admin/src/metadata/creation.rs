@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::named::Visibility;
 use super::plan::{BrokerRecords, FirstOffsets};
 use super::{Change, Hazard, Metadata, Patch, Plan, Record};
 use crate::{Admin, Broker, Error};
@@ -34,8 +35,7 @@ impl Admin {
         let mut first_offsets = Vec::new();
         if owners > 0 && !changes.is_empty() {
             existing.insert(record);
-            let masters = reported.into_iter().map(|(broker, _)| broker).collect();
-            first_offsets = self.plan_completion(masters, &mut changes).await?;
+            first_offsets = self.plan_completion(reported, &mut changes).await?;
         }
         let mut plan = Plan { first_offsets, unreachable, ..Plan::new(changes, owners) };
         plan.hazards.extend(notes);
@@ -47,7 +47,7 @@ impl Admin {
     /// Groups may consume on the other brokers already, and must not skip the first messages of the new queues.
     async fn plan_completion(
         &self,
-        masters: Vec<Broker>,
+        mut masters: Vec<(Broker, Metadata)>,
         changes: &mut Vec<Change>,
     ) -> Result<Vec<FirstOffsets>, Error> {
         let read = |broker: Broker| async move {
@@ -55,7 +55,9 @@ impl Admin {
             records.extend(self.group_records(&broker.address).await?);
             Ok((broker, records))
         };
-        let masters = self.each(masters, read).await.into_values()?;
-        self.plan_first_offsets(&masters, changes).await
+        match self.each(masters.iter().map(|(broker, _)| broker.clone()).collect(), read).await.into_values() {
+            Err(error) if error.is_denied() => self.plan_first_offsets(&mut masters, Visibility::Named, changes).await,
+            listed => self.plan_first_offsets(&mut listed?, Visibility::All, changes).await,
+        }
     }
 }

@@ -22,10 +22,16 @@ const MAX_BATCH: usize = 500;
 impl Admin {
     /// Makes the changes of a plan, whatever its hazards. A broker stops at its first failure; a new plan continues.
     pub async fn execute(&self, plan: &Plan) -> PerBroker<()> {
-        let brokers: BTreeSet<_> = plan.changes.iter().map(|change| change.broker.clone()).collect();
+        let brokers: BTreeSet<_> = plan
+            .changes
+            .iter()
+            .map(|it| &it.broker)
+            .chain(plan.removals.iter().map(|it| &it.broker))
+            .cloned()
+            .collect();
         let execute = |broker: Broker| async move {
             let changes = self.current_changes(&broker, plan).await?;
-            self.execute_on(&broker, &changes, &plan.first_offsets).await.map(|()| changes)
+            self.execute_on(&broker, &changes, plan).await.map(|()| changes)
         };
         let mut outcomes = PerBroker::default();
         // One at a time, because the brokers of a topic share the entry.
@@ -37,6 +43,11 @@ impl Admin {
                 }
             }
             outcomes.0.push((broker, result));
+        }
+        if outcomes.is_complete()
+            && let Err(error) = self.remove_topics_and_groups(&plan.removals).await
+        {
+            outcomes.0.iter_mut().for_each(|(_, result)| *result = Err(error.clone()));
         }
         outcomes.0.extend(plan.unreachable.iter().map(|(broker, error)| (broker.clone(), Err(error.clone()))));
         outcomes
@@ -63,7 +74,7 @@ impl Admin {
     }
 
     /// Producers get to a topic last, when all that its consumers need is there.
-    async fn execute_on(&self, broker: &Broker, changes: &[Change], offsets: &[FirstOffsets]) -> Result<(), Error> {
+    async fn execute_on(&self, broker: &Broker, changes: &[Change], plan: &Plan) -> Result<(), Error> {
         let of = |kinds: &[Kind]| -> Vec<Change> {
             changes.iter().filter(|it| kinds.contains(&it.record.kind)).cloned().collect()
         };
@@ -71,7 +82,8 @@ impl Admin {
         let own_name = self.settings().credentials.as_ref().map(|credentials| &credentials.access_key);
         let is_own = |user: &Change| Some(&user.record.name) == own_name && !user.is_creation();
         let (own_user, users): (Vec<_>, Vec<_>) = of(&[Kind::User]).into_iter().partition(is_own);
-        let (uses, offsets) = (of(&[Kind::Mode, Kind::Ban]), offsets.iter().filter(|it| it.broker == *broker));
+        let (uses, offsets) =
+            (of(&[Kind::Mode, Kind::Ban]), plan.first_offsets.iter().filter(|it| it.broker == *broker));
         let used: BTreeSet<_> =
             uses.iter().filter_map(|it| it.record.topic()).chain(offsets.clone().map(|it| &*it.topic)).collect();
         let (mut topics, mut openings) = (of(&[Kind::Topic]), Vec::new());
@@ -87,6 +99,7 @@ impl Admin {
             self.write_offsets(first).await?;
         }
         self.write_all(&openings).await?;
+        self.remove_access(broker, &plan.removals).await?;
         self.write_all(&own_user).await
     }
 
@@ -120,7 +133,7 @@ impl Admin {
         Ok(())
     }
 
-    async fn write(&self, change: &Change) -> Result<(), Error> {
+    pub(super) async fn write(&self, change: &Change) -> Result<(), Error> {
         let (address, name) = (&change.broker.address, change.record.name.clone());
         let target = change.record.target.clone().unwrap_or_default();
         match change.record.kind {

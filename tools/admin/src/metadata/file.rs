@@ -3,12 +3,15 @@
 //! An entry applies to all masters, or to those in its `brokers`, each with its own settings on top.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
 
 use config::text::LineError;
 use serde_json::{Map, Value};
 
+use super::named::Visibility;
 use super::schema::{PASSWORD, SUBSCRIPTIONS};
-use super::{Change, Hazard, Kind, Metadata, Record, Settings, parse};
+use super::{Change, Hazard, Kind, Metadata, Plan, Record, Settings, parse};
 use crate::topics::{is_group_topic, is_system_topic};
 use crate::{Admin, Broker, Error};
 
@@ -18,8 +21,6 @@ pub(super) const BROKERS: &str = "brokers";
 /// The wanted records of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetadataFile {
-    /// For messages.
-    name: String,
     pub(super) entries: BTreeMap<Record, Entry>,
     /// The kinds that have a section, even an empty one.
     sections: BTreeSet<Kind>,
@@ -27,12 +28,18 @@ pub struct MetadataFile {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Entry {
+    /// The path of its file, for messages.
+    pub(super) file: Arc<str>,
     pub(super) line: usize,
     pub(super) settings: Settings,
     pub(super) brokers: Option<BTreeMap<String, Settings>>,
 }
 
 impl Entry {
+    pub(super) fn origin(&self) -> String {
+        format!("{}:{}", self.file, self.line)
+    }
+
     /// `None` if it does not apply to the broker.
     pub(super) fn on(&self, broker: &str) -> Option<Settings> {
         let mut settings = self.settings.clone();
@@ -62,13 +69,34 @@ pub enum Format {
 }
 
 impl MetadataFile {
-    /// Reads the content of the file `name`.
+    /// Reads the content of the file at `path`, and the secrets that it refers to.
     ///
     /// # Errors
     /// The first mistake. Its text has no password.
-    pub fn parse(name: &str, content: &[u8]) -> Result<MetadataFile, LineError> {
-        let (entries, sections) = parse::entries(content)?;
-        Ok(MetadataFile { name: name.to_owned(), entries, sections })
+    pub fn parse(path: impl AsRef<Path>, content: &[u8]) -> Result<MetadataFile, LineError> {
+        let (entries, sections) = parse::entries(path.as_ref(), content)?;
+        Ok(MetadataFile { entries, sections })
+    }
+
+    /// Adds the entries of another file.
+    ///
+    /// # Errors
+    /// Both files define the same record.
+    pub fn merge(&mut self, other: MetadataFile) -> Result<(), Error> {
+        self.sections.extend(other.sections);
+        for (record, entry) in other.entries {
+            if let Some(first) = self.entries.get(&record) {
+                return Err(Error::Failed(format!("{}: {record} is already in {}", entry.origin(), first.origin())));
+            }
+            self.entries.insert(record, entry);
+        }
+        Ok(())
+    }
+
+    /// Whether the file has a section for a kind of records. The section of the users also stands for their ACLs.
+    pub(super) fn describes(&self, kind: Kind) -> bool {
+        let is_acl = matches!(kind, Kind::Acl | Kind::DefaultAcl);
+        self.sections.contains(&kind) || is_acl && self.sections.contains(&Kind::User)
     }
 
     /// The number of its entries of a kind.
@@ -117,29 +145,25 @@ impl MetadataFile {
             common.0.retain(|name, value| brokers.values().all(|settings| settings.get(name) == Some(value)));
             brokers.values_mut().for_each(|settings| settings.0.retain(|name, _| common.get(name).is_none()));
             let is_same = brokers.len() == masters.len() && brokers.values().all(|settings| settings.0.is_empty());
-            Entry { line: 0, settings: common, brokers: (!is_same).then_some(brokers) }
+            Entry { settings: common, brokers: (!is_same).then_some(brokers), ..Entry::default() }
         };
         let entries = by_record.into_iter().map(|(record, brokers)| (record, entry(brokers))).collect();
         MetadataFile { entries, ..MetadataFile::default() }
     }
 
-    pub(super) fn origin(&self, line: usize) -> String {
-        format!("{}:{line}", self.name)
-    }
-
     /// Brokers that it names in vain, and records that lack what they belong to.
-    pub(super) fn hazards(&self, masters: &[(Broker, Metadata)], changes: &[Change]) -> Vec<Hazard> {
+    pub(super) fn hazards(&self, masters: &[(Broker, Metadata)], visibility: Visibility, plan: &Plan) -> Vec<Hazard> {
+        let changes = &plan.changes;
         let mut unknown = BTreeMap::new();
         for entry in self.entries.values() {
             for name in entry.brokers.iter().flat_map(BTreeMap::keys) {
                 if masters.iter().all(|(broker, _)| broker.name != *name) {
-                    unknown.entry(name).or_insert(entry.line);
+                    unknown.entry(name).or_insert(entry);
                 }
             }
         }
-        let note = |(name, line)| {
-            let text =
-                format!("{}: {name} is no master of the cluster; its settings are not applied", self.origin(line));
+        let note = |(name, entry): (_, &Entry)| {
+            let text = format!("{}: {name} is no master of the cluster; its settings are not applied", entry.origin());
             Hazard::Note { text }
         };
         let planned: BTreeMap<_, _> = changes.iter().map(|it| ((&it.broker, &it.record), &it.new)).collect();
@@ -163,16 +187,17 @@ impl MetadataFile {
         let spread: BTreeSet<_> =
             changes.iter().filter(|it| self.spreads_topic(masters, it)).map(|it| &it.record.name).collect();
         let spread = spread.into_iter().map(|topic| Hazard::SpreadsTopic { topic: topic.clone() });
-        let notes = unknown.into_iter().map(note).chain(self.ineffective_values(masters));
-        invalid.chain(spread).chain(notes).chain(self.omitted_records(masters)).collect()
+        let notes = unknown.into_iter().map(note).chain(self.ineffective_values(masters, visibility));
+        let omitted = (visibility == Visibility::All).then(|| self.omitted_records(masters, plan));
+        invalid.chain(spread).chain(notes).chain(omitted.into_iter().flatten()).collect()
     }
 
     /// Names the values that cannot have the intended effect, also if the brokers have them already.
-    fn ineffective_values(&self, masters: &[(Broker, Metadata)]) -> Vec<Hazard> {
+    fn ineffective_values(&self, masters: &[(Broker, Metadata)], visibility: Visibility) -> Vec<Hazard> {
         let is_missing = |name: &String| {
             let topic = Record::new(Kind::Topic, name);
             let exists = self.entries.contains_key(&topic) || masters.iter().any(|(_, it)| it.contains_key(&topic));
-            !(exists || is_system_topic(name) || is_group_topic(name))
+            visibility == Visibility::All && !(exists || is_system_topic(name) || is_group_topic(name))
         };
         let mut notes = Vec::new();
         for (record, entry) in &self.entries {
@@ -187,7 +212,7 @@ impl MetadataFile {
                     format!("{SUBSCRIPTIONS}: neither the file nor the cluster has an ordinary topic {topic}")
                 }));
             }
-            let note = |problem| Hazard::Note { text: format!("{}: {record}: {problem}", self.origin(entry.line)) };
+            let note = |problem| Hazard::Note { text: format!("{}: {record}: {problem}", entry.origin()) };
             notes.extend(problems.into_iter().map(note));
         }
         notes
@@ -208,18 +233,17 @@ impl MetadataFile {
     }
 
     /// Names the records that only the cluster has, for the kinds in this file, and those on a broker that their entry
-    /// excludes. Removing a line deletes nothing.
-    fn omitted_records(&self, masters: &[(Broker, Metadata)]) -> Vec<Hazard> {
+    /// excludes, unless the plan removes them.
+    fn omitted_records(&self, masters: &[(Broker, Metadata)], plan: &Plan) -> Vec<Hazard> {
         const MAX_NAMED: usize = 5;
-        let mut kinds = self.sections.clone();
-        if kinds.contains(&Kind::User) {
-            kinds.extend([Kind::Acl, Kind::DefaultAcl]);
-        }
+        let removed = BTreeSet::from_iter(plan.removals.iter().map(|removal| &removal.record));
         let mut omitted = BTreeSet::new();
         for (broker, metadata) in masters {
-            omitted.extend(metadata.keys().filter_map(|record| match self.entries.get(record) {
-                None => Some((record, None)),
-                Some(entry) => entry.on(&broker.name).is_none().then_some((record, Some(&broker.name))),
+            omitted.extend(metadata.keys().filter(|record| !removed.contains(record)).filter_map(|record| {
+                match self.entries.get(record) {
+                    None => Some((record, None)),
+                    Some(entry) => entry.on(&broker.name).is_none().then_some((record, Some(&broker.name))),
+                }
             }));
         }
         let describe = |(record, broker): &(&Record, Option<&String>)| {
@@ -232,7 +256,7 @@ impl MetadataFile {
             let text = format!("the cluster keeps what the file omits: {}", names.join(", "));
             (!names.is_empty()).then_some(Hazard::Note { text })
         };
-        kinds.into_iter().filter_map(note).collect()
+        Kind::ALL.into_iter().filter(|kind| self.describes(*kind)).filter_map(note).collect()
     }
 }
 

@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
 
 use auth::Password;
 use auth::{Resource, ResourceKind};
@@ -13,12 +15,13 @@ use remoting::body::subscription_group::SimpleSubscription;
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
-use serde_saphyr::{Options, Spanned};
+use serde_saphyr::{NonFiniteFloatPolicy, Options, Spanned};
 
 use super::file::{BROKERS, Entry};
 use super::nested::{RetryPolicyValue, RuleValue, SubscriptionValue};
 use super::read::rule;
 use super::schema::{ACTIONS, DECISIONS, Type, word};
+use super::secrets::PasswordValue;
 use super::{Kind, Record, Settings};
 use crate::access::PolicyEntry;
 use crate::groups::is_system_group;
@@ -29,7 +32,7 @@ const MAX_NODES: usize = 50_000_000;
 const MAX_TEXT_BYTES: usize = 1 << 30;
 
 /// Returns the entries, and the kinds that have a section.
-pub(super) fn entries(content: &[u8]) -> Result<(Entries, BTreeSet<Kind>), LineError> {
+pub(super) fn entries(path: &Path, content: &[u8]) -> Result<(Entries, BTreeSet<Kind>), LineError> {
     let decoded = text::decode(content)?;
     if let Some(line) = decoded.latin1_lines.first() {
         return Err(LineError::new(*line, "the line is not UTF-8"));
@@ -38,12 +41,15 @@ pub(super) fn entries(content: &[u8]) -> Result<(Entries, BTreeSet<Kind>), LineE
     let document: Option<IgnoredAny> = serde_saphyr::from_str_with_options(&decoded.text, options())
         .map_err(|error| with_hidden_cause(syntax_error(error), &decoded.text))?;
     document.ok_or_else(|| LineError::new(1, "the file is empty"))?;
-    let (mut entries, mistake) = (BTreeMap::new(), Cell::new(None));
+    let directory = path.parent().unwrap_or(path);
+    let source =
+        Source { name: path.to_string_lossy().into(), directory, text: &decoded.text, mistake: Cell::new(None) };
+    let mut entries = BTreeMap::new();
     let mut sections = BTreeSet::new();
-    let root = Node { place: Place::Root(&mut entries, &mut sections), line: 1, mistake: &mistake };
+    let root = Node { place: Place::Root(&mut entries, &mut sections), line: 1, source: &source };
     let parsed =
         serde_saphyr::with_deserializer_from_str_with_options(&decoded.text, options(), |yaml| root.deserialize(yaml));
-    parsed.map_err(|error| mistake.take().unwrap_or_else(|| syntax_error(error)))?;
+    parsed.map_err(|error| source.mistake.take().unwrap_or_else(|| syntax_error(error)))?;
     Ok((entries, sections))
 }
 
@@ -54,7 +60,7 @@ fn options() -> Options {
         max_total_scalar_bytes: MAX_TEXT_BYTES,
         enforce_alias_anchor_ratio: false,
     };
-    serde_saphyr::options! { budget: budget, with_snippet: false, strict_booleans: true }
+    serde_saphyr::options! { budget: budget, with_snippet: false, strict_booleans: true, non_finite_float_policy: NonFiniteFloatPolicy::PassThrough }
 }
 
 fn syntax_error(error: serde_saphyr::Error) -> LineError {
@@ -89,23 +95,33 @@ enum Place<'a> {
     Attributes(Kind, &'a mut BTreeMap<String, String>),
 }
 
+/// The file that is read.
+struct Source<'a> {
+    name: Arc<str>,
+    /// The paths of secrets begin here.
+    directory: &'a Path,
+    text: &'a str,
+    /// The first one, which the errors of serde cannot carry.
+    mistake: Cell<Option<LineError>>,
+}
+
 struct Node<'a> {
     place: Place<'a>,
     line: usize,
-    /// The first one, which the errors of serde cannot carry.
-    mistake: &'a Cell<Option<LineError>>,
+    source: &'a Source<'a>,
 }
 
 /// A key of a mapping.
 struct Key<'a> {
     name: String,
     line: usize,
-    mistake: &'a Cell<Option<LineError>>,
+    source: &'a Source<'a>,
 }
 
 impl Key<'_> {
     fn fail<E: Error>(&self, cause: impl Into<String>) -> E {
-        self.mistake.set(Some(self.mistake.take().unwrap_or_else(|| LineError::new(self.line, cause))));
+        let mistake = &self.source.mistake;
+        mistake.set(Some(mistake.take().unwrap_or_else(|| LineError::new(self.line, cause))));
         E::custom("a mistake")
     }
 
@@ -117,7 +133,7 @@ impl Key<'_> {
     }
 
     fn mapping<'de, A: MapAccess<'de>>(&self, map: &mut A, place: Place<'_>) -> Result<(), A::Error> {
-        map.next_value_seed(Node { place, line: self.line, mistake: self.mistake })
+        map.next_value_seed(Node { place, line: self.line, source: self.source })
     }
 
     /// Reads the value, which `check` may normalize or reject.
@@ -148,13 +164,7 @@ impl Key<'_> {
                 self.value(map, expected, |number: i64| range.contains(&number).then_some(number))?
             }
             Type::Word(words) => self.value(map, words.join(" or "), |text: String| word(words, &text))?,
-            Type::Password => {
-                let value = self.value(map, "a text", |text: String| (!text.trim().is_empty()).then_some(text))?;
-                Password::new(value.as_str().unwrap_or_default())
-                    .check_new()
-                    .map_err(|error| self.fail(error.to_string()))?;
-                value
-            }
+            Type::Password => self.password(map)?.into(),
             Type::Actions => self.value(map, "a list such as [Pub, Sub]", |list: Vec<String>| actions(&list))?,
             Type::Networks => self.value(map, "a list such as [192.0.2.0/24], or []", networks)?,
             Type::RetryPolicy => {
@@ -176,6 +186,25 @@ impl Key<'_> {
         };
         settings.set(&self.name, value);
         Ok(())
+    }
+
+    fn password<'de, A: MapAccess<'de>>(&self, map: &mut A) -> Result<String, A::Error> {
+        let spelling = |span: serde_saphyr::Span| {
+            let start = usize::try_from(span.byte_offset()?).ok()?;
+            self.source.text.get(start..)?.get(..usize::try_from(span.byte_len()?).ok()?)
+        };
+        let text = match map.next_value::<Spanned<PasswordValue>>().ok().map(|it| (it.value, it.defined)) {
+            Some((PasswordValue::Text(text), _)) => Some(text),
+            Some((PasswordValue::Unquoted, place)) => spelling(place.span()).map(str::to_owned),
+            Some((PasswordValue::Reference(secret), _)) => Some(
+                secret.resolve(self.source.directory).map_err(|cause| self.fail(format!("{}: {cause}", self.name)))?,
+            ),
+            None => None,
+        };
+        let expected = || self.fail(format!("{}: expected a text, {{env: NAME}} or {{file: PATH}}", self.name));
+        let text = text.filter(|text| !text.trim().is_empty()).ok_or_else(expected)?;
+        Password::new(&text).check_new().map_err(|error| self.fail(format!("{error}, or {{env: NAME}}")))?;
+        Ok(text)
     }
 
     fn attribute<'de, A: MapAccess<'de>>(&self, map: &mut A, kind: Kind) -> Result<String, A::Error> {
@@ -209,7 +238,7 @@ impl Key<'_> {
         entries: &mut Entries,
     ) -> Result<(), A::Error> {
         let record = checked(record).map_err(|cause| self.fail(cause))?;
-        let mut entry = Entry { line: self.line, ..Entry::default() };
+        let mut entry = Entry { file: self.source.name.clone(), line: self.line, ..Entry::default() };
         self.mapping(map, Place::Entry(record.kind, &mut entry))?;
         match entries.insert(record.clone(), entry) {
             Some(first) => Err(self.fail(format!("{record} is already in line {}", first.line))),
@@ -222,7 +251,7 @@ impl<'de> DeserializeSeed<'de> for Node<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, yaml: D) -> Result<(), D::Error> {
-        let key = Key { name: String::new(), line: self.line, mistake: self.mistake };
+        let key = Key { name: String::new(), line: self.line, source: self.source };
         yaml.deserialize_any(self).map_err(|_| key.fail("expected indented lines of NAME: VALUE below this one, or {}"))
     }
 }
@@ -242,7 +271,7 @@ impl<'de> Visitor<'de> for Node<'_> {
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
         let mut seen = BTreeSet::new();
         while let Some(Spanned { value: name, referenced, .. }) = map.next_key::<Spanned<String>>()? {
-            let (key, map) = (Key { name, line: referenced.line() as usize, mistake: self.mistake }, &mut map);
+            let (key, map) = (Key { name, line: referenced.line() as usize, source: self.source }, &mut map);
             if !seen.insert(key.name.clone()) {
                 return Err(key.fail("this name occurs twice"));
             }

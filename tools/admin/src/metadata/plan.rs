@@ -9,9 +9,10 @@ use serde::ser::SerializeStruct;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
+use super::named::Visibility;
 use super::read::rule;
 use super::schema::{ATTRIBUTES, READ_QUEUES};
-use super::{Difference, Hazard, Kind, Metadata, MetadataFile, Offsets, Record, Settings};
+use super::{Difference, Hazard, Kind, Metadata, MetadataFile, Offsets, Pruning, Record, Removal, Settings};
 use crate::access::{PolicyEntry, check_resource};
 use crate::{Admin, Broker, Error, PerBroker, Replicas, Target};
 
@@ -112,15 +113,20 @@ pub struct Change {
 impl Change {
     /// `None` if nothing changes.
     pub(super) fn new(broker: &Broker, record: &Record, old: Option<&Settings>, patch: &Patch) -> Option<Change> {
-        let new = patch.applied_to(&old.cloned().unwrap_or_else(|| record.kind.defaults()));
-        let is_same = old.map_or_else(
-            || record.kind == Kind::Ban && record.kind.implied().as_ref() == Some(&new),
-            |old| *old == new,
-        );
-        (!is_same).then(|| Change {
+        if let Some(old) = old {
+            return Change::of(broker, record, old, patch.applied_to(old));
+        }
+        let new = patch.applied_to(&record.kind.defaults());
+        let is_implied = record.kind == Kind::Ban && record.kind.implied().as_ref() == Some(&new);
+        (!is_implied).then(|| Change { broker: broker.clone(), record: record.clone(), old: None, new, origin: None })
+    }
+
+    /// `None` if the settings are equal.
+    fn of(broker: &Broker, record: &Record, old: &Settings, new: Settings) -> Option<Change> {
+        (*old != new).then(|| Change {
             broker: broker.clone(),
             record: record.clone(),
-            old: old.cloned(),
+            old: Some(old.clone()),
             new,
             origin: None,
         })
@@ -228,6 +234,9 @@ pub(super) struct FirstOffsets {
 pub struct Plan {
     /// By broker and record.
     pub changes: Vec<Change>,
+    /// The records that a file omits, and that the plan removes after its changes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removals: Vec<Removal>,
     /// What to know before.
     pub hazards: Vec<Hazard>,
     pub(super) first_offsets: Vec<FirstOffsets>,
@@ -240,6 +249,11 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// The number of its changes and removals.
+    pub fn step_count(&self) -> usize {
+        self.changes.len() + self.removals.len()
+    }
+
     /// Whether no broker has any of the records to patch.
     pub fn has_no_records(&self) -> bool {
         self.records == 0
@@ -309,24 +323,36 @@ impl Admin {
         Ok(plan)
     }
 
-    /// Plans to make the masters of a cluster match a file. Records that it lacks stay.
+    /// Plans to make the masters of a cluster match a file. `pruning` decides about the records that it lacks.
     ///
     /// # Errors
     /// A master does not report its records.
-    pub async fn plan_file(&self, cluster: &str, file: &MetadataFile) -> Result<Plan, Error> {
-        let masters = self.cluster_metadata(cluster).await?;
+    pub async fn plan_file(&self, cluster: &str, file: &MetadataFile, pruning: Pruning) -> Result<Plan, Error> {
+        let (mut masters, visibility) = match self.cluster_metadata(cluster).await {
+            Err(denial) if denial.is_denied() && pruning == Pruning::Off => {
+                (self.named_cluster_metadata(cluster, file, denial).await?, Visibility::Named)
+            }
+            masters => (masters?, Visibility::All),
+        };
+        let pruner = self.pruner(file, pruning, &masters).await?;
         let mut changes = Vec::new();
         for (broker, metadata) in &masters {
             for (record, entry) in &file.entries {
                 let Some(settings) = entry.on(&broker.name) else { continue };
-                let change = Change::new(broker, record, metadata.get(record), &Patch { settings, ..Patch::default() });
-                changes.extend(change.map(|change| Change { origin: Some(file.origin(entry.line)), ..change }));
+                let old = metadata.get(record);
+                let patch = Patch { settings, ..Patch::default() };
+                let change = match old {
+                    Some(old) => Change::of(broker, record, old, patch.applied_to(&pruner.base_settings(record, old))),
+                    None => Change::new(broker, record, None, &patch),
+                };
+                changes.extend(change.map(|change| Change { origin: Some(entry.origin()), ..change }));
             }
         }
-        let first_offsets = self.plan_first_offsets(&masters, &mut changes).await?;
+        let (removals, hazards_of_removals) = self.plan_removals(&pruner, &masters).await?;
+        let first_offsets = self.plan_first_offsets(&mut masters, visibility, &mut changes).await?;
         changes.sort_by(|left, right| (&left.broker, &left.record).cmp(&(&right.broker, &right.record)));
-        let mut plan = Plan { first_offsets, ..Plan::new(changes, file.entries.len()) };
-        plan.hazards.extend(file.hazards(&masters, &plan.changes));
+        let mut plan = Plan { first_offsets, removals, ..Plan::new(changes, file.entries.len()) };
+        plan.hazards.extend(file.hazards(&masters, visibility, &plan).into_iter().chain(hazards_of_removals));
         let existing = masters.iter().flat_map(|(_, metadata)| metadata.keys()).collect();
         self.add_attribute_hazards(&mut plan).await;
         self.add_hazards(&mut plan, &existing).await;
@@ -339,20 +365,40 @@ impl Admin {
         all.into_iter().map(|(broker, metadata)| Ok((broker, metadata?))).collect()
     }
 
+    async fn named_cluster_metadata(
+        &self,
+        cluster: &str,
+        file: &MetadataFile,
+        denial: Error,
+    ) -> Result<Vec<(Broker, Metadata)>, Error> {
+        let masters = self.brokers(&Target::Cluster(cluster.to_owned()), Replicas::Masters).await?;
+        let wanted = &Vec::from_iter(file.entries.keys());
+        let denial = &denial;
+        let read = |broker: Broker| async move { self.named_records(&broker.address, wanted, denial.clone()).await };
+        self.each(masters, read).await.into_iter().map(|(broker, metadata)| Ok((broker, metadata?))).collect()
+    }
+
     /// Where a topic opens or a group is new, the groups of other brokers start at 0. It adds the groups that this needs.
     pub(super) async fn plan_first_offsets(
         &self,
-        masters: &[(Broker, Metadata)],
+        masters: &mut [(Broker, Metadata)],
+        visibility: Visibility,
         changes: &mut Vec<Change>,
     ) -> Result<Vec<FirstOffsets>, Error> {
         let is_trigger =
-            |change: &Change| change.opens_topic() || change.record.kind == Kind::Group && change.is_creation();
-        if masters.len() < 2 || !changes.iter().any(is_trigger) {
+            |change: &&Change| change.opens_topic() || change.record.kind == Kind::Group && change.is_creation();
+        let triggers = Vec::from_iter(changes.iter().filter(is_trigger));
+        if masters.len() < 2 || triggers.is_empty() {
             return Ok(Vec::new());
         }
-        let brokers = masters.iter().map(|(broker, _)| broker.clone()).collect();
-        let offsets = self.each(brokers, |broker| async move { self.stored_offsets(&broker.address).await }).await;
-        let offsets: Vec<Offsets> = offsets.into_values()?;
+        let offsets: Vec<Offsets> = if visibility == Visibility::Named {
+            self.named_offsets(masters, &triggers).await?
+        } else {
+            let brokers = masters.iter().map(|(broker, _)| broker.clone()).collect();
+            self.each(brokers, |broker| async move { self.stored_offsets(&broker.address).await })
+                .await
+                .into_values()?
+        };
         let mut all = Vec::new();
         for ((broker, metadata), own) in masters.iter().zip(&offsets) {
             let planned: BTreeMap<_, _> =

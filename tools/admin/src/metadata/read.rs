@@ -75,6 +75,13 @@ impl Admin {
 
     /// The records that a broker has of some, without a request for each.
     pub(super) async fn records(&self, broker: &Broker, wanted: &[&Record]) -> Result<Metadata, Error> {
+        match self.listed_records(broker, wanted).await {
+            Err(denial) if denial.is_denied() => self.named_records(&broker.address, wanted, denial).await,
+            records => records,
+        }
+    }
+
+    async fn listed_records(&self, broker: &Broker, wanted: &[&Record]) -> Result<Metadata, Error> {
         let address = broker.reachable_address()?;
         let is_all = |kinds: &[Kind]| wanted.iter().all(|record| kinds.contains(&record.kind));
         match wanted {
@@ -92,42 +99,19 @@ impl Admin {
 
     /// Groups and bans.
     pub(crate) async fn group_records(&self, address: &str) -> Result<Metadata, Error> {
-        let table = self.read_whole::<SubscriptionGroupTable>(address).await?;
-        let mut records = Metadata::new();
-        for (name, config) in table.subscription_group_table {
-            let config = SubscriptionGroupConfig {
-                attributes: Some(config.attributes.unwrap_or_default()),
-                group_retry_policy: Some(config.group_retry_policy.unwrap_or_default()),
-                ..config
-            };
-            records.insert(Record::new(Kind::Group, &name), Kind::Group.settings(&config));
-        }
-        for (group, topics) in &table.forbidden_table {
-            for (topic, _) in topics.iter().filter(|(_, bits)| *bits & READ_BAN_BITS != 0) {
-                let settings = Kind::Ban.settings(&json!({"readable": false}));
-                records.insert(Record::with_target(Kind::Ban, group, topic), settings);
-            }
-        }
-        Ok(records)
+        Ok(group_records_of(self.read_whole::<SubscriptionGroupTable>(address).await?))
     }
 
     async fn mode_records(&self, address: &str) -> Result<Metadata, Error> {
         let request = Command::request(RequestCode::GET_ALL_MESSAGE_REQUEST_MODE);
-        let modes: MessageRequestModes = match self.call_json(address, request).await {
-            Err(error) if error.is_unsupported() => return Ok(Metadata::new()),
-            result => result?,
-        };
-        let mut records = Metadata::new();
-        for (topic, groups) in &modes.message_request_mode_map {
-            for (group, mode) in groups.iter().filter(|(_, mode)| mode.mode.is_some()) {
-                records.insert(Record::with_target(Kind::Mode, group, topic), Kind::Mode.settings(mode));
-            }
+        match self.call_json(address, request).await {
+            Err(error) if error.is_unsupported() => Ok(Metadata::new()),
+            modes => Ok(mode_records_of(&modes?)),
         }
-        Ok(records)
     }
 
     /// Users and ACLs. A broker without a metadata provider has at most the accounts of ACL 1.0.
-    async fn access_records(&self, address: &str) -> Result<Metadata, Error> {
+    pub(super) async fn access_records(&self, address: &str) -> Result<Metadata, Error> {
         let (users, acls) = tokio::join!(self.users(address, None), self.acls(address, None, None));
         let has_no_provider = |error: &Error| {
             error.is_unsupported()
@@ -192,6 +176,36 @@ impl Admin {
         };
         Ok(table.offset_table.into_iter().filter_map(entry).collect())
     }
+}
+
+/// Groups and bans.
+pub(super) fn group_records_of(table: SubscriptionGroupTable) -> Metadata {
+    let mut records = Metadata::new();
+    for (name, config) in table.subscription_group_table {
+        let config = SubscriptionGroupConfig {
+            attributes: Some(config.attributes.unwrap_or_default()),
+            group_retry_policy: Some(config.group_retry_policy.unwrap_or_default()),
+            ..config
+        };
+        records.insert(Record::new(Kind::Group, &name), Kind::Group.settings(&config));
+    }
+    for (group, topics) in &table.forbidden_table {
+        for (topic, _) in topics.iter().filter(|(_, bits)| *bits & READ_BAN_BITS != 0) {
+            let settings = Kind::Ban.settings(&json!({"readable": false}));
+            records.insert(Record::with_target(Kind::Ban, group, topic), settings);
+        }
+    }
+    records
+}
+
+pub(super) fn mode_records_of(modes: &MessageRequestModes) -> Metadata {
+    let mut records = Metadata::new();
+    for (topic, groups) in &modes.message_request_mode_map {
+        for (group, mode) in groups.iter().filter(|(_, mode)| mode.mode.is_some()) {
+            records.insert(Record::with_target(Kind::Mode, group, topic), Kind::Mode.settings(mode));
+        }
+    }
+    records
 }
 
 /// The order of actions and networks means nothing.

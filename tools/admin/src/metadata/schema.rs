@@ -138,6 +138,10 @@ impl Kind {
         }
     }
 
+    pub(super) fn is_about_access(self) -> bool {
+        matches!(self, Kind::User | Kind::Acl | Kind::DefaultAcl)
+    }
+
     pub(super) fn has_target(self) -> bool {
         !matches!(self, Kind::User | Kind::Group | Kind::Topic)
     }

@@ -117,11 +117,44 @@ fn ordinary_forms_mean_the_same_as_the_explicit_ones() {
     }
 }
 
+#[test]
+fn an_unquoted_password_keeps_its_spelling() {
+    for password in [
+        "0123",
+        "1.50",
+        "1e3",
+        "12e4567",
+        "0x1F",
+        "+7",
+        "-0",
+        "true",
+        "True",
+        "1_000",
+        ".inf",
+        "98765432109876543210987",
+    ] {
+        for users in ["{a: {password: P}}", "{b: {password: &alias P}, a: {password: *alias}}"] {
+            let text = format!("# é\nusers: {}", users.replace('P', password));
+            let file = parse(&text).unwrap();
+            assert_eq!(
+                file.entries[&Record::new(Kind::User, "a")].settings.get(PASSWORD),
+                Some(&json!(password)),
+                "{text}"
+            );
+        }
+    }
+}
+
 /// Returns the warnings about a file, if the masters `a` and `b` both have the topic `orders`.
 fn warnings(text: &str) -> Vec<String> {
     let metadata = Metadata::from([(Record::new(Kind::Topic, "orders"), Kind::Topic.defaults())]);
     let masters = ["a", "b"].map(|name| (Broker { name: name.to_owned(), ..Broker::default() }, metadata.clone()));
-    parse(text).unwrap().hazards(&masters, &[]).iter().map(ToString::to_string).collect()
+    parse(text)
+        .unwrap()
+        .hazards(&masters, named::Visibility::All, &Plan::default())
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 #[test]

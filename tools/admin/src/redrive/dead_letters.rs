@@ -115,11 +115,17 @@ impl Admin {
         Ok(letters)
     }
 
+    /// Whether the user has a permission on a group's dead letter topic. It is true if that is unknown.
+    pub async fn may_read_dead_letters(&self, group: &str) -> bool {
+        let queues = self.read_queues(&dead_letter_topic(group)).await.unwrap_or_default();
+        let Some(queue) = queues.first() else { return true };
+        !self.max_offset(queue).await.is_err_and(|error| error.is_denied())
+    }
+
     /// Whether all brokers with dead letters of a group say that the group does not exist, so that a redrive fails.
     pub async fn is_group_deleted(&self, letters: &DeadLetters) -> bool {
         for stored in &letters.queues {
-            let groups = self.group_configs(&stored.queue.address).await;
-            if !groups.is_ok_and(|groups| !groups.contains_key(public_name(&letters.group))) {
+            if !matches!(self.group_config(&stored.queue.address, public_name(&letters.group)).await, Ok(None)) {
                 return false;
             }
         }

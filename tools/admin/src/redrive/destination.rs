@@ -39,15 +39,15 @@ pub(super) struct Destinations<'a> {
 impl<'a> Destinations<'a> {
     pub(super) async fn new(admin: &'a Admin, group: &'a str, dead_letters: &'a QueueRoute) -> Result<Self, Error> {
         let address = &dead_letters.address;
-        let config = match admin.group_configs(address).await {
-            // This request needs no permission to list groups, but would create a deleted group again.
+        let config = match admin.group_config(address, public_name(group)).await {
+            // An older broker denies that. This request needs no permission to list groups, but would create a deleted group again.
             Err(error) if error.is_denied() => {
                 let request = Command::request(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG).field("group", group);
                 admin.call_json(address, request).await?
             }
-            configs => {
+            config => {
                 let not_found = || Error::NotFound(format!("group {group} on broker {}", dead_letters.broker));
-                configs?.remove(public_name(group)).ok_or_else(not_found)?
+                config?.ok_or_else(not_found)?
             }
         };
         Ok(Destinations { topics: RetryTopics::new(admin, group, dead_letters), config, transfers_retries: None })

@@ -70,7 +70,7 @@ pub(super) async fn carry_out(context: &Context, plan: &Plan, guard: Guard) -> R
     let printed = context.emit(&Report { plan, applied: !is_dry_run && outcomes.is_complete() }, |out| {
         print_changes(out, plan);
         match () {
-            () if plan.changes.is_empty() => outln!(out, "Nothing to change."),
+            () if plan.step_count() == 0 => outln!(out, "Nothing to change."),
             () if is_dry_run && guard == Guard::Enforced && plan.hazards.iter().any(Hazard::needs_force) => {
                 outln!(out, "Dry run: nothing has changed. The change needs --force.");
             }
@@ -82,7 +82,7 @@ pub(super) async fn carry_out(context: &Context, plan: &Plan, guard: Guard) -> R
     Failure::unless_complete(&outcomes).and(printed)
 }
 
-/// One line for each changed setting, and one for each new record.
+/// One line for each changed setting, and one for each new or removed record.
 pub(super) fn print_changes(out: &mut Out, plan: &Plan) {
     for change in &plan.changes {
         let differences = change.differences();
@@ -96,6 +96,9 @@ pub(super) fn print_changes(out: &mut Out, plan: &Plan) {
         for line in lines {
             outln!(out, "{}", one_line(&format!("{}: {}: {line}", change.broker_name(), change.record)));
         }
+    }
+    for removal in &plan.removals {
+        outln!(out, "{}", one_line(&format!("{}: {}: present -> removed", removal.broker.name, removal.record)));
     }
 }
 

@@ -1,23 +1,32 @@
 //! `export`, `diff` and `apply`: the metadata of a cluster as a file.
 
-use std::fs;
-use std::io::Read;
+mod files;
+
 use std::path::Path;
 
 use admin::diagnosis::units::counted;
-use admin::metadata::{Format, Kind, MetadataFile, Passwords, Plan};
+use admin::metadata::{Format, Kind, Passwords, Plan, Pruning};
 use config::destination;
 use config::replace::FileAccess;
 use serde_json::json;
 
-use super::changes::{DRY_RUN, FORCE, Guard, carry_out, print_changes};
+pub(super) use self::files::read_file;
+use super::changes::{DRY_RUN, Guard, carry_out, print_changes};
 use super::settings::CLUSTER;
 use crate::{Command, Context, Failure, Opt};
 
 pub(super) const COMMANDS: &[Command] = &[EXPORT, DIFF, APPLY];
 
 const FILE: Opt = Opt::value("f", "file", "the metadata file, in YAML or JSON").required();
-const MAX_FILE_BYTES: u64 = 256 << 20;
+/// No path has this character.
+const PATH_SEPARATOR: char = '\0';
+const FILES: Opt =
+    Opt::value("f", "file", "a metadata file, or a directory of them; repeatable").list(PATH_SEPARATOR).required();
+const PRUNE: Opt = Opt::added_flag("prune", "also removes the users and ACLs that the files omit");
+const FORCE: Opt = Opt::added_flag(
+    "force",
+    "makes a change although it hides or deletes messages; with --prune, also removes topics and groups",
+);
 
 const EXPORT: Command =
     Command::query("export", "Writes topics, groups, modes, bans, users and ACLs to a file", |context| {
@@ -47,14 +56,19 @@ async fn export(context: &Context) -> Result<(), Failure> {
 }
 
 const DIFF: Command = Command::query("diff", "Shows what apply would change", |context| Box::pin(diff(context)))
-    .options(&[CLUSTER.required(), FILE])
+    .options(&[
+        CLUSTER.required(),
+        FILES,
+        PRUNE,
+        Opt::added_flag("force", "with --prune, also shows topics and groups"),
+    ])
     .details("Exit code: 0 if the masters match the file, 3 if they differ.");
 
 async fn diff(context: &Context) -> Result<(), Failure> {
     let plan = plan(context).await?;
     plan.hazards.iter().for_each(|hazard| context.warn(hazard));
     let printed = context.emit(&plan, |out| print_changes(out, &plan));
-    match plan.changes.len() {
+    match plan.step_count() {
         0 => printed,
         count => Err(Failure::Unhealthy(format!("apply would change {}", counted(count as u64, "record")))),
     }
@@ -62,27 +76,21 @@ async fn diff(context: &Context) -> Result<(), Failure> {
 
 const APPLY: Command =
     Command::new("apply", "Makes every master match a metadata file", |context| Box::pin(apply(context)))
-        .options(&[CLUSTER.required(), FILE, DRY_RUN, FORCE])
+        .options(&[CLUSTER.required(), FILES, PRUNE, DRY_RUN, FORCE])
         .details(
-            "It deletes no record, and keeps the settings that the file omits, but `attributes` is the whole set.",
+            "Without --prune it deletes no record, and keeps the settings that the file omits, but `attributes` is the whole set.",
         );
 
 async fn apply(context: &Context) -> Result<(), Failure> {
     carry_out(context, &plan(context).await?, Guard::of(context)).await
 }
 
-pub(super) fn read_file(path: &str) -> Result<Vec<u8>, Failure> {
-    let mut content = Vec::new();
-    let read = fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut content));
-    if read.map_err(|error| Failure::file(path, error))? as u64 > MAX_FILE_BYTES {
-        return Err(Failure::file(path, "the file is larger than 256 MiB"));
-    }
-    Ok(content)
-}
-
 async fn plan(context: &Context) -> Result<Plan, Failure> {
-    let path = context.required("f")?;
-    let file = MetadataFile::parse(path, &read_file(path)?)
-        .map_err(|error| Failure::new(format!("{path}:{}: {}", error.line, error.cause)))?;
-    Ok(context.admin()?.plan_file(context.required("c")?, &file).await?)
+    let file = files::read_all(context.required("f")?.split(PATH_SEPARATOR))?;
+    let pruning = match (context.has("prune"), context.has("force")) {
+        (false, _) => Pruning::Off,
+        (true, false) => Pruning::Access,
+        (true, true) => Pruning::All,
+    };
+    Ok(context.admin()?.plan_file(context.required("c")?, &file, pruning).await?)
 }

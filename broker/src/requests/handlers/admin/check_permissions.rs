@@ -10,8 +10,9 @@ use remoting::{Reply, RequestCode, ResponseCode};
 
 use crate::access::authorization::Principal;
 use crate::access::users::Users;
-use crate::requests::handlers::access::{Access, Names, ResourceKind};
+use crate::requests::handlers::access::{Access, Names, Resource, ResourceKind};
 use crate::requests::handlers::answers::json;
+use crate::requests::handlers::gate::prefer_javas_action;
 use crate::requests::handlers::route::Route;
 use crate::requests::handlers::routes;
 
@@ -64,7 +65,9 @@ impl CheckPermissions {
                 // These permissions depend on the contents of the request.
                 Access::LightQueues(_) | Access::Super(_) => return true,
             };
-            principal.authorize([Need { kind, name: name.map(String::as_str), actions }]).is_ok()
+            let mut resources = [Resource { kind, name: name.map(Into::into), actions }];
+            prefer_javas_action(principal, route.code, &mut resources);
+            principal.authorize([Need { kind, name: name.map(String::as_str), actions: resources[0].actions }]).is_ok()
         })
     }
 }

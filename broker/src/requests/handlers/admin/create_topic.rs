@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use remoting::attributes::is_traced;
+use auth::Need;
+use remoting::attributes::{PRODUCE_RATE, QUOTA_BYTES, is_traced};
 use remoting::body::fastjson;
 use remoting::body::topic::{PERM_WRITE, TopicConfig, TopicFilterType};
 use remoting::body::topic_config_list::TopicConfigList;
@@ -11,12 +12,13 @@ use remoting::header;
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
+use crate::access::users::Users;
 use crate::base::names;
 use crate::cluster::namesrv_link::NamesrvLink;
 use crate::consume::pop::Popper;
 use crate::metadata::tables::Tables;
 use crate::metadata::tables::queue_limit;
-use crate::requests::handlers::access::{Access, Action, Names, Unreadable};
+use crate::requests::handlers::access::{Access, Action, Names, ResourceKind, Unreadable};
 use crate::requests::handlers::answers::{NOT_SET, bad_body};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 use crate::wiring::parts::Parts;
@@ -55,6 +57,7 @@ struct Setter {
     tables: Arc<Tables>,
     link: Arc<NamesrvLink>,
     popper: Arc<Popper>,
+    users: Arc<Users>,
 }
 
 impl Handler for CreateTopic {
@@ -66,16 +69,19 @@ impl Handler for CreateTopic {
             Ok(attributes) => attributes,
             Err(remark) => return Reply::error(ResponseCode::SYSTEM_ERROR, remark).into(),
         };
-        self.0.set(vec![TopicConfig {
-            attributes,
-            order: request.order,
-            perm: request.perm,
-            read_queue_nums: request.read_queue_nums,
-            topic_filter_type: TopicFilterType::from(request.topic_filter_type),
-            topic_name: request.topic.into_owned(),
-            topic_sys_flag: request.topic_sys_flag.unwrap_or(0),
-            write_queue_nums: request.write_queue_nums,
-        }])
+        self.0.set(
+            cx,
+            vec![TopicConfig {
+                attributes,
+                order: request.order,
+                perm: request.perm,
+                read_queue_nums: request.read_queue_nums,
+                topic_filter_type: TopicFilterType::from(request.topic_filter_type),
+                topic_name: request.topic.into_owned(),
+                topic_sys_flag: request.topic_sys_flag.unwrap_or(0),
+                write_queue_nums: request.write_queue_nums,
+            }],
+        )
     }
 }
 
@@ -88,19 +94,34 @@ impl Handler for CreateTopicList {
             Err(error) => return bad_body(&error).into(),
         };
         tracing::info!(topics = list.topic_config_list.len(), peer = %cx.conn().client(), "an administrator sets topics");
-        self.0.set(list.topic_config_list)
+        self.0.set(cx, list.topic_config_list)
     }
 }
 
 impl Setter {
     fn new(parts: &Parts) -> Setter {
-        Setter { tables: parts.tables.clone(), link: parts.link.clone(), popper: parts.popper.clone() }
+        Setter {
+            tables: parts.tables.clone(),
+            link: parts.link.clone(),
+            popper: parts.popper.clone(),
+            users: parts.users.clone(),
+        }
     }
 
-    fn set(&self, mut topics: Vec<TopicConfig>) -> Outcome {
+    fn set(&self, cx: &Cx<'_>, mut topics: Vec<TopicConfig>) -> Outcome {
         for topic in &topics {
             if let Err(remark) = self.check(topic) {
                 return Reply::error(ResponseCode::INVALID_PARAMETER, remark).into();
+            }
+        }
+        if let Some(topic) = topics.iter().find(|topic| self.changes_limit(topic)) {
+            let cluster = Some(self.tables.identity.cluster.as_str());
+            let need = Need { kind: ResourceKind::Cluster, name: cluster, actions: &[Action::Update] };
+            if let Err(denial) = self.users.principal(cx.conn(), cx.request()).require([need]) {
+                let name = &topic.topic_name;
+                let remark =
+                    format!("{denial} Changing {QUOTA_BYTES} or {PRODUCE_RATE} of {name} needs Update on the cluster.");
+                return Reply::error(ResponseCode::NO_PERMISSION, remark).into();
             }
         }
         // Java ignores the whole list if one of its topics is unchanged.
@@ -129,6 +150,16 @@ impl Setter {
             link.register_changed().await;
             Reply::ok().remark(NOT_SET)
         }))
+    }
+
+    /// Whether a request changes or removes a limit that its topic has. A new limit only restricts the topic's own users.
+    fn changes_limit(&self, requested: &TopicConfig) -> bool {
+        let Some(topic) = self.tables.topics.get(&requested.topic_name) else { return false };
+        requested.attributes.iter().any(|(key, value)| {
+            let name = key.trim_start_matches(['+', '-']);
+            let limit = topic.attributes.get(name).filter(|_| [QUOTA_BYTES, PRODUCE_RATE].contains(&name));
+            limit.is_some_and(|limit| !key.starts_with('+') || limit != value)
+        })
     }
 
     fn check(&self, topic: &TopicConfig) -> Result<(), String> {

@@ -24,6 +24,7 @@ mod delay_offsets;
 mod delete_acl;
 mod delete_expired_commitlog;
 mod delete_group;
+mod delete_route;
 mod delete_topic;
 mod delete_user;
 mod diagnostics;
@@ -36,6 +37,7 @@ mod list_acls;
 mod list_users;
 mod log_copy;
 mod min_broker_id_change;
+mod named_metadata;
 mod page;
 mod plain_acl;
 mod pop_rollback;
@@ -147,6 +149,8 @@ pub(super) const ROUTES: &[Route] = &[
     list_acls::GET,
     list_acls::LIST,
     check_permissions::ROUTE,
+    named_metadata::ROUTE,
+    delete_route::ROUTE,
     plain_acl::UPDATE_ACCOUNT,
     plain_acl::DELETE_ACCOUNT,
     plain_acl::VERSIONS,

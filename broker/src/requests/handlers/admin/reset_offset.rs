@@ -40,7 +40,7 @@ pub(super) const ROUTE: Route = Route {
     commit: Commit::Wait,
     access: &[
         Access::Group(Names::Field("group"), &[Action::Update]),
-        Access::Topic(Names::Field("topic"), &[Action::Update]),
+        Access::Topic(Names::Field("topic"), &[Action::Sub, Action::Update]),
     ],
     create: |parts| {
         Arc::new(ResetOffset {

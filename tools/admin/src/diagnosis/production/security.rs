@@ -10,8 +10,8 @@ pub(super) fn authentication(broker: &Configured<'_>) -> Option<Finding> {
     let Some(is_checked) = broker.entry::<bool>(ACCESS_CONTROL_ENTRY) else {
         return Some(broker.not_checked("whether it checks users and permissions"));
     };
-    let advice = "Follow docs/secure-cluster.md: it sets authenticationEnabled=true and authorizationEnabled=true with \
-                  their providers and the first user. Their whitelists must exempt no sends or pulls.";
+    let advice = "Follow docs/secure-cluster.md: set authenticationEnabled=true and authorizationEnabled=true with \
+                  the first user. Their whitelists must exempt no sends or pulls.";
     let summary = "It does not check the user and the permissions of every client.";
     (!is_checked).then(|| broker.warning(Cause::NoAuthentication, summary).advice(advice))
 }
@@ -30,7 +30,7 @@ pub(super) fn tls(broker: &Configured<'_>) -> Option<Finding> {
             "tls.server.mode=enforcing, tls.server.certPath and tls.server.keyPath",
         ),
     };
-    let advice = format!("Follow docs/secure-cluster.md: it sets {keys}, and TLS for all other servers and the tools.");
+    let advice = format!("Follow docs/secure-cluster.md: set {keys}, and TLS for all other servers and the tools.");
     Some(broker.warning(Cause::NoTls, summary).advice(advice))
 }
 
@@ -70,6 +70,6 @@ fn open_port(subject: Subject, check: Option<&str>, action: &str, allowlists: &s
         }
     };
     Some(Finding::new(cause, severity, subject, summary).advice(format!(
-        "Follow docs/secure-cluster.md: it sets peerCertificateRequired=true. Without TLS, list single hosts in {allowlists}."
+        "Follow docs/secure-cluster.md: set peerCertificateRequired=true. Without TLS, list single hosts in {allowlists}."
     )))
 }

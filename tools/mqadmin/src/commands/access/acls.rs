@@ -140,7 +140,7 @@ async fn delete(context: &Context) -> Result<(), Failure> {
             return Err(Failure::usage(error));
         }
     }
-    change(context, "delete acl", async |address| admin.delete_acl(address, subject, resource).await).await
+    change(context, "delete acl", async |address| admin.delete_acl(address, subject, None, resource).await).await
 }
 
 pub(super) const COPY_ACL: Command =

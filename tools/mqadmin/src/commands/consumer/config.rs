@@ -17,9 +17,7 @@ async fn show(context: &Context) -> Result<(), Failure> {
     let (admin, group) = (context.admin()?, context.required("g")?);
     let brokers = admin.brokers(&Target::All, Replicas::Preferred).await?;
     let brokers = java::hash_order(brokers, |broker| java::hash(&broker.name));
-    let configs = admin
-        .each(brokers, |broker| async move { Ok(admin.group_configs(&broker.address).await?.remove(group)) })
-        .await;
+    let configs = admin.each(brokers, |broker| async move { admin.group_config(&broker.address, group).await }).await;
     if configs.iter().all(|(_, config)| matches!(config, Ok(None))) {
         return Err(admin::Error::NotFound(format!("consumer group {group}")).into());
     }

@@ -249,7 +249,13 @@ async fn delete(context: &Context) -> Result<(), Failure> {
         }
         for topic in topics {
             let deleted = admin.delete_topic(cluster, &topic).await.and_then(|outcomes| outcomes.into_values());
-            deleted.map_err(|error| Failure::new(format!("the group is deleted, but not {topic}: {error}")))?;
+            match deleted {
+                Ok(_) => {}
+                // A topic that does not exist needs no permission.
+                Err(error)
+                    if error.is_denied() && matches!(admin.route(&topic).await, Err(admin::Error::NotFound(_))) => {}
+                Err(error) => return Err(Failure::new(format!("the group is deleted, but not {topic}: {error}"))),
+            }
         }
     }
     printed

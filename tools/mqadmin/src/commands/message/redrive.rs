@@ -151,6 +151,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
                 let text = row([group, &pending.to_string(), &total.to_string(), &age(oldest), &age(newest)]);
                 context.emit_item(&item, |out| outln!(out, "{text}"))?;
             }
+            Err(error) if error.is_denied() && !context.has("g") && !admin.may_read_dead_letters(group).await => {}
             Err(error) => {
                 let text = row([group, "unknown", "unknown", "-", "-"]);
                 context.emit_item(&json!({ "group": group, "error": error }), |out| outln!(out, "{text}"))?;

@@ -189,7 +189,7 @@ pub(super) async fn delete_rule(request: &Request) -> Result<Done, Failure> {
         (Cluster::chosen(request).await?, exact(request, "subject")?, exact(request, "resource")?);
     let admin = request.admin();
     let delete = |broker: Broker| async move {
-        match admin.delete_acl(&broker.address, subject, Some(resource)).await {
+        match admin.delete_acl(&broker.address, subject, None, Some(resource)).await {
             // This broker does not have the rule, for example because the user repeats a deletion that has missed another one.
             Err(error) if error.access_mistake().is_some() => Ok(()),
             result => result,

@@ -126,7 +126,7 @@ const FIELDS: &[Field] = &[
 /// Returns the settings on each master, and the form that edits them.
 pub(super) async fn tab(request: &Request, group: &str) -> Result<Markup, Failure> {
     let admin = request.admin();
-    let read = |broker: Broker| async move { Ok(admin.group_configs(&broker.address).await?.remove(group)) };
+    let read = |broker: Broker| async move { admin.group_config(&broker.address, group).await };
     let configs = admin.each(expected_masters(request).await?, read).await;
     let may_change = request.may(Operation::ChangeGroup(group)).await;
     type Row<'a> = (&'a Broker, &'a SubscriptionGroupConfig);
