@@ -14,7 +14,8 @@ use serde_json::{Map, Value, json};
 /// A record has at most so many bytes of each text that a client has chosen.
 const MAX_TEXT_BYTES: usize = 2048;
 /// These fields of a request belong to its signature or to its transport.
-const OMITTED_FIELDS: [&str; 5] = ["AccessKey", "Signature", "ReqT", "forwardedText", remoting::Origin::SIGNATURE_FIELD];
+const OMITTED_FIELDS: [&str; 5] =
+    ["AccessKey", "Signature", "ReqT", "forwardedText", remoting::Origin::SIGNATURE_FIELD];
 
 /// Writes a record of a change to the server log.
 pub fn log(record: &Value) {

@@ -5,8 +5,9 @@ use serde_json::Value;
 use super::machine::Network;
 
 /// Prints the guide's passwords, and each line of its private keys.
-const PRINT_SECRETS: &str = "printenv ADMIN_PASSWORD BROKER_PASSWORD SHOP_PASSWORD
-grep -hv -e ----- secrets/ca.key secrets/tls/tls.key";
+const PRINT_SECRETS: &str = "printenv ROCKETMQ_SECRET_KEY SHOP_PASSWORD
+grep -o '[0-9a-f]\\{32\\}' /etc/ferromq/broker.conf
+grep -hv -e ----- cluster/ca/ca.key /etc/ferromq/tls/tls.key";
 /// The guide has sent this message.
 const BODY: &str = "third";
 

@@ -10,7 +10,6 @@ const START_ALL: &str = "systemctl start ferromq-namesrv ferromq-controller ferr
 #[derive(Clone, Copy, PartialEq)]
 enum Variant {
     Plain,
-    Secured,
     /// The old servers start by themselves while the standby is the master.
     PowerReturns,
     /// The operator forgets `truncate` on two machines.
@@ -25,9 +24,6 @@ fn run_cycle(order: [usize; 3], variant: Variant) {
     let (mut network, text) = (Network::new(), page::read(STANDBY_GUIDE));
     let follow_section = |network: &mut Network, heading| follow_text(network, STANDBY_GUIDE, &section(&text, heading));
     follow(&mut network, "deploy-cluster.md");
-    if variant == Variant::Secured {
-        follow(&mut network, "secure-cluster.md");
-    }
     follow_section(&mut network, "Start the standby");
     follow_section(&mut network, "Monitor");
     network.run_ok(STANDBY_MACHINE, "systemctl stop ferromq-broker");
@@ -78,7 +74,7 @@ fn run_cycle(order: [usize; 3], variant: Variant) {
     follow_section(&mut network, "Restore");
 
     send(&mut network, 1, "orders", "at-the-end");
-    let bodies = network.run_ok(1, "mqadmin tail -t orders --raw; mqadmin tail -t late --raw").replace("third\n", "");
+    let bodies = network.run_ok(1, "mqadmin tail -t orders --raw; mqadmin tail -t late --raw");
     assert_eq!(bodies, "first\nsecond\nin-the-disaster\nafter-the-switch\nat-the-end\nnew-topic\n");
     assert!(network.run_ok(1, "cat ~/diverged.txt 10.0.0.2:diverged.txt").contains("diverged"));
 }
@@ -86,7 +82,7 @@ fn run_cycle(order: [usize; 3], variant: Variant) {
 #[test]
 #[ignore = "slow"]
 fn the_returned_master_may_start_first() {
-    run_cycle([1, 2, 3], Variant::Secured);
+    run_cycle([1, 2, 3], Variant::Plain);
     run_cycle([1, 3, 2], Variant::PowerReturns);
 }
 

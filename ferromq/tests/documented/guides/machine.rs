@@ -9,7 +9,7 @@ use std::fmt::Write;
 use std::fs::{self, File, Permissions};
 use std::ops::RangeInclusive;
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -22,6 +22,8 @@ const MACHINE_COUNT: usize = 6;
 const PORTS: [u16; 6] = [9876, 9878, 10911, 10912, 5557, 5558];
 const DIRECTORIES: [&str; 3] = ["/etc/ferromq", "/var/lib/ferromq", "/var/backups"];
 const PROGRAMS: [&str; 6] = ["ferromq", "mqadmin", "mqbroker", "mqcontroller", "mqnamesrv", "store-ctl"];
+/// `ferromq init` gets the addresses of the page, and then its files get those of the test.
+const INIT_NODES: &str = "--nodes 10.0.0.1,10.0.0.2,10.0.0.3";
 /// Some scripts wait without a limit.
 const SCRIPT_SHELL: [&str; 3] = ["timeout", "180", "bash"];
 /// The name of a script that keeps running.
@@ -131,6 +133,9 @@ runuser -u ferromq -- test -x \"$program\" || install -m 755 \"$(readlink \"$pro
             if !output.status.success() {
                 return (output.status.code(), printed);
             }
+        }
+        if script.contains(INIT_NODES) {
+            (1..=3).for_each(|node| self.move_to_loopback(node, &self.path(machine, &format!("/cluster/node{node}"))));
         }
         (Some(0), printed)
     }
@@ -278,8 +283,19 @@ runuser -u ferromq -- test -x \"$program\" || install -m 755 \"$(readlink \"$pro
         bash
     }
 
+    /// Changes the addresses and paths in the folder that `ferromq init` has written for a machine.
+    fn move_to_loopback(&self, machine: usize, folder: &Path) {
+        for name in
+            ["ferromq.env", "conf/broker.conf", "conf/console.conf", "conf/controller.conf", "conf/namesrv.conf"]
+        {
+            let text = fs::read_to_string(folder.join(name)).unwrap();
+            let text = text.replace(&format!("=10.0.0.{machine}\n"), "=127.0.0.1\n");
+            fs::write(folder.join(name), self.on_loopback(machine, &text)).unwrap();
+        }
+    }
+
     fn on_loopback(&self, machine: usize, script: &str) -> String {
-        let mut script = script.replace("10.0.0.0/24", "127.0.0.0/8").replace("IP:10.0.0.", "IP:192.0.2.");
+        let mut script = script.replace(INIT_NODES, "\x01");
         for directory in DIRECTORIES {
             // The mark stands for a machine, which an address before it can name.
             script = script.replace(directory, &format!("\0:{directory}"));
@@ -300,7 +316,7 @@ runuser -u ferromq -- test -x \"$program\" || install -m 755 \"$(readlink \"$pro
                 script.replace(&format!("localhost:{port}"), &format!("127.0.0.1:{}", self.ports[&(machine, port)]));
         }
         assert!(!script.contains("10.0.0.") && !script.contains("localhost"), "an address is left in:\n{script}");
-        script
+        script.replace('\x01', INIT_NODES)
     }
 
     fn as_on_page(&self, machine: usize, printed: &str) -> String {

@@ -41,6 +41,8 @@ const TIER_GUIDE: &str = "tiered-storage.md";
 const SHADOW_GUIDE: &str = "shadow.md";
 /// It begins with the deployed cluster.
 const STANDBY_GUIDE: &str = "disaster-recovery.md";
+/// It begins with the deployed cluster.
+const TEAMS_GUIDE: &str = "teams.md";
 /// It begins with the cluster that [`CLUSTER_GUIDES`] leave.
 const RUNBOOKS: &str = "runbooks.md";
 
@@ -112,7 +114,6 @@ fn the_guides_lead_to_a_production_cluster() {
     for page in CLUSTER_GUIDES {
         follow(&mut network, page);
         if page == "secure-cluster.md" {
-            assert_secrets_are_created_once(&mut network);
             bug_report::assert_has_no_secret(&mut network);
         }
     }
@@ -120,11 +121,21 @@ fn the_guides_lead_to_a_production_cluster() {
     runbooks::follow_all(&mut network, 1);
 }
 
-fn assert_secrets_are_created_once(network: &mut Network) {
-    let print = "cat ~/passwords ~/secrets/ca.key /etc/ferromq/tls/*";
-    let before = network.run_ok(1, print);
-    follow_text(network, "secure-cluster.md", &section(&page::read("secure-cluster.md"), "1. Create"));
-    assert_eq!(network.run_ok(1, print), before);
+#[test]
+fn teams_are_onboarded_from_a_directory() {
+    let mut network = Network::new();
+    for page in [CLUSTER_GUIDES[0], TEAMS_GUIDE] {
+        follow(&mut network, page);
+    }
+    let audit = network.run_ok(1, "mqadmin tail -t rmq_sys_AUDIT_LOG --from 0 --raw");
+    for change in ["AUTH_CREATE_USER", "AUTH_DELETE_ACL", "oldPasswordExpiresAt", "DELETE_TOPIC_ROUTE", "RESET_OFFSET"]
+    {
+        assert!(audit.contains(change), "{change} is not in:\n{audit}");
+    }
+    for password in network.run_ok(1, "printenv SHOP_PASSWORD DATA_PASSWORD HR_PASSWORD").lines() {
+        assert!(!audit.contains(password), "{audit}");
+    }
+    assert_eq!(network.run(1, "mqadmin topicRoute -t hr-trial").0, Some(1));
 }
 
 #[test]
@@ -220,9 +231,12 @@ until old=$(end 10.0.0.1:10911) && [ \"$old\" = \"$(end 10.0.0.2:10911)\" ]; do 
 #[test]
 fn every_other_block_says_why_it_is_not_run() {
     let pages = [page::listed_under("Start"), page::listed_under("Guides")].concat();
-    let others =
-        [&CLUSTER_GUIDES[..], &SINGLE_SERVER_GUIDES, &[TUTORIAL, TIER_GUIDE, SHADOW_GUIDE, STANDBY_GUIDE, RUNBOOKS]]
-            .concat();
+    let others = [
+        &CLUSTER_GUIDES[..],
+        &SINGLE_SERVER_GUIDES,
+        &[TUTORIAL, TIER_GUIDE, SHADOW_GUIDE, STANDBY_GUIDE, TEAMS_GUIDE, RUNBOOKS],
+    ]
+    .concat();
     assert!(others.iter().all(|page| pages.iter().any(|listed| listed == page)), "the index has only {pages:?}");
     for page in pages.iter().filter(|page| !others.contains(&page.as_str())) {
         for block in blocks::read(&page::read(page)) {

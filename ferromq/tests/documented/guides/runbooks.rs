@@ -15,9 +15,10 @@ struct Runbook {
 }
 
 /// They run in this order. The last one removes machine 3.
-const SECTIONS: [Runbook; 6] = [
+const SECTIONS: [Runbook; 7] = [
     Runbook { heading: "Skip a poison message", prepare: stop_at_message, verify: assert_one_dead_letter },
     Runbook { heading: "The disk fills", prepare: flood_topic, verify: assert_quota_can_be_removed },
+    Runbook { heading: "Change a password", prepare: choose_password, verify: assert_only_new_password_works },
     Runbook { heading: "Reset a forgotten password", prepare: forget_password, verify: assert_old_password_fails },
     Runbook { heading: "Renew a certificate", prepare: keep_old_certificate, verify: assert_new_certificate },
     Runbook { heading: "Restore a backup beside production", prepare: delete_topic, verify: recover_topic },
@@ -77,14 +78,26 @@ fn assert_quota_can_be_removed(network: &mut Network) {
     network.run_ok(1, "echo test | mqadmin produce -t clicks; mqadmin deleteTopic -c DefaultCluster -t clicks");
 }
 
+fn choose_password(network: &mut Network) {
+    network.run_ok(1, "export NEW_PASSWORD=second");
+}
+
+fn assert_only_new_password_works(network: &mut Network) {
+    for (password, code) in [("first", 1), ("second", 0)] {
+        let read = "mqadmin resetOffsetByTime -g billing -t orders -s 0 --dry-run";
+        let script = format!("ROCKETMQ_ACCESS_KEY=shop ROCKETMQ_SECRET_KEY={password} {read}");
+        assert_eq!(network.run(1, &script).0, Some(code), "{password}");
+    }
+}
+
 fn forget_password(network: &mut Network) {
-    network.run_ok(1, "mv ~/passwords ~/forgotten; sed -i s/SECRET_KEY=/SECRET_KEY=wrong/ ~/ferromq.env");
+    network.run_ok(1, "cp ~/ferromq.env ~/forgotten; sed -i s/SECRET_KEY=/SECRET_KEY=wrong/ ~/ferromq.env");
     network.open_new_shell(1);
     assert_eq!(network.run(1, "mqadmin listUser -c DefaultCluster").0, Some(1));
 }
 
 fn assert_old_password_fails(network: &mut Network) {
-    let script = "source ~/forgotten; ROCKETMQ_SECRET_KEY=$ADMIN_PASSWORD mqadmin listUser -c DefaultCluster";
+    let script = "(source ~/forgotten; mqadmin listUser -c DefaultCluster)";
     assert_eq!(network.run(1, script).0, Some(1));
     network.run_ok(1, "mqadmin listUser -c DefaultCluster");
 }
@@ -94,10 +107,10 @@ fn keep_old_certificate(network: &mut Network) {
 }
 
 fn assert_new_certificate(network: &mut Network) {
-    assert_eq!(network.run(1, "cmp ~/old.crt ~/secrets/tls/tls.crt").0, Some(1));
+    assert_eq!(network.run(1, "cmp ~/old.crt ~/cluster/ca/tls.crt").0, Some(1));
     for machine in 1..=3 {
         let script = "for server in localhost:9876 localhost:9878 localhost:10911; do
-  until (openssl s_client -connect $server < /dev/null || true) | openssl x509 | cmp - 10.0.0.1:secrets/tls/tls.crt; do
+  until (openssl s_client -connect $server < /dev/null || true) | openssl x509 | cmp - 10.0.0.1:cluster/ca/tls.crt; do
     sleep 0.2
   done
 done";
