@@ -215,7 +215,8 @@ impl Configured {
             );
         }
         let is_slave = setup.store.broker_role == BrokerRole::Slave;
-        if settings.has_users && settings.signer.is_some() && is_slave && setup.protection.ha_addresses.are_all() {
+        let trusts_any_master = setup.protection.ha_addresses.are_all() && !setup.peers.peer_certificate_required;
+        if settings.has_users && settings.signer.is_some() && is_slave && trusts_any_master {
             warnings.push(
                 "haAddresses is not set: this slave copies messages and users from any broker that registers as its \
                  master, and sends it signed requests; list the addresses of the brokers there"
