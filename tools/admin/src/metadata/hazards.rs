@@ -10,7 +10,7 @@ use remoting::body::topic::PERM_READ;
 use remoting::sharding::FAILOVER_BROKERS;
 use serde::Serialize;
 
-use super::schema::{PERM, READ_QUEUES, WRITE_QUEUES};
+use super::schema::{PASSWORD, PERM, READ_QUEUES, WRITE_QUEUES};
 use super::tier_expiry::TierRetentions;
 use super::{Change, Kind, Plan, Record, Settings};
 use crate::diagnosis::units::{bytes, counted};
@@ -68,6 +68,8 @@ pub enum Hazard {
     RemovesMessageType { topic: String },
     /// A file changes some settings of a topic, and would also create it with defaults on the brokers that lack it.
     SpreadsTopic { topic: String },
+    /// Clients or servers may lose their login, although the file may only be incomplete or outdated.
+    LocksOut { reason: String },
 }
 
 impl Hazard {
@@ -80,6 +82,7 @@ impl Hazard {
                 | Hazard::DeletesMessages { .. }
                 | Hazard::RemovesMessageType { .. }
                 | Hazard::SpreadsTopic { .. }
+                | Hazard::LocksOut { .. }
         )
     }
 
@@ -92,7 +95,9 @@ impl Hazard {
 impl fmt::Display for Hazard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Hazard::Invalid { reason: text } | Hazard::Note { text } => f.write_str(text),
+            Hazard::Invalid { reason: text } | Hazard::LocksOut { reason: text } | Hazard::Note { text } => {
+                f.write_str(text)
+            }
             Hazard::HidesMessages { topic, messages, groups } if groups.is_empty() => {
                 let messages = counted(*messages, "unread message");
                 write!(f, "the change hides {messages} of topic {topic}, which has no consumer group yet")
@@ -139,6 +144,7 @@ impl Admin {
         let locked_out =
             plan.changes.iter().filter(|it| is_own(&it.record) && it.new.has_word("userStatus", "disable"));
         plan.hazards.extend(locked_out.map(|it| Hazard::Note { text: it.describe("this disables your own user") }));
+        plan.hazards.extend(self.ended_rotations(&plan.changes).await);
         let mut by_topic = BTreeMap::<_, Vec<_>>::new();
         for change in plan.changes.iter().filter(|change| change.record.kind == Kind::Topic) {
             by_topic.entry(&change.record.name).or_default().push(change);
@@ -193,6 +199,23 @@ impl Admin {
             plan.hazards.extend(changes.iter().any(adds_unread).then(|| Hazard::UnreadQueues { topic: topic() }));
             plan.hazards.extend(self.unknown_failover_brokers(name, &changes).await);
         }
+    }
+
+    /// A file that still refers to the old password would end the new one, which clients may use already.
+    async fn ended_rotations(&self, changes: &[Change]) -> Vec<Hazard> {
+        let mut users = BTreeSet::new();
+        for change in
+            changes.iter().filter(|it| it.old.as_ref().is_some_and(|old| old.get(PASSWORD) != it.new.get(PASSWORD)))
+        {
+            if let Ok(Some(user)) = self.user(&change.broker.address, &change.record.name).await
+                && user.old_password_status.is_some()
+            {
+                users.insert(&change.record);
+            }
+        }
+        let reason =
+            |user| format!("{user} has two passwords, and the file does not have the new one, so both would change");
+        users.into_iter().map(|user| Hazard::LocksOut { reason: reason(user) }).collect()
     }
 
     /// A message counts once, however many groups have not read it.

@@ -7,7 +7,7 @@ use remoting::body::backlog::State;
 use remoting::body::topic::PERM_WRITE;
 use serde::Serialize;
 
-use super::schema::{PASSWORD, PERM};
+use super::schema::PERM;
 use super::{Change, Hazard, Kind, Metadata, MetadataFile, Record, Settings};
 use crate::access::PolicyKind;
 use crate::groups::GroupOffsets;
@@ -57,13 +57,13 @@ impl Pruner<'_> {
             && !record.user().is_some_and(|it| self.spared_users.contains(it))
     }
 
-    /// Returns the values that the omitted settings of a record get. A user keeps its password.
+    /// Returns the values that the omitted settings of a record get. A user keeps its password, and stays disabled.
     pub(super) fn base_settings(&self, record: &Record, old: &Settings) -> Settings {
         if !record.kind.is_about_access() || !self.covers(record) {
             return old.clone();
         }
         let mut base = record.kind.defaults();
-        let kept = record.kind.required().iter().chain(&[PASSWORD]);
+        let kept = record.kind.required().iter().chain(&["userStatus"]);
         base.0.extend(kept.filter_map(|name| Some(((*name).to_owned(), old.get(name)?.clone()))));
         base
     }
@@ -115,6 +115,26 @@ impl Pruner<'_> {
         }
         reasons.into_iter().map(|reason| Hazard::Invalid { reason }).collect()
     }
+
+    /// Finds the removals that are more often an oversight than a decision.
+    fn lockouts(&self, removals: &[Removal]) -> Vec<Hazard> {
+        let users_with_rules = self.file.entries.keys().filter(|it| it.kind != Kind::User).filter_map(Record::user);
+        let users_with_rules = BTreeSet::from_iter(users_with_rules);
+        let mut reasons = BTreeSet::new();
+        for Removal { record, old, .. } in removals {
+            let Some(user) = record.user() else { continue };
+            let stays =
+                self.file.entries.contains_key(&Record::new(Kind::User, user)) || !self.file.describes(Kind::User);
+            if old.has_word("userType", "Super") {
+                reasons.insert(format!(
+                    "--prune would remove the super user {user}, whom a proxy or an operator may need"
+                ));
+            } else if record.kind != Kind::User && stays && !users_with_rules.contains(user) {
+                reasons.insert(format!("--prune would remove all ACLs of user {user}, so a file may be incomplete"));
+            }
+        }
+        reasons.into_iter().map(|reason| Hazard::LocksOut { reason }).collect()
+    }
 }
 
 impl Admin {
@@ -157,6 +177,7 @@ impl Admin {
         // Clients create their groups automatically, so a file need not have them.
         removals.retain(|removal| !active_groups.contains(&removal.record));
         let mut hazards = pruner.mistakes(masters, &removals);
+        hazards.extend(pruner.lockouts(&removals));
         hazards.extend(
             active_groups.iter().map(|it| Hazard::Note { text: format!("{it} stays, because it has members") }),
         );

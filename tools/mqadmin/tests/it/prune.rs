@@ -131,6 +131,25 @@ async fn pruning_makes_the_file_the_whole_truth_for_users_and_acls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_incomplete_or_outdated_file_locks_nobody_out_and_lets_nobody_in() {
+    let (_cluster, mqadmin) = start(Cluster::builder()).await;
+    let prune = "apply -c C1 -f teams.yaml --prune";
+    mqadmin.ok("updateUser -c C1 -u c -s disable").await;
+    assert_has(&mqadmin.ok(prune).await.stdout, &["Nothing to change"]);
+
+    write(&mqadmin, "cut.yaml", TEAMS.replace("  User:c:\n    Topic:c: {actions: [Pub], decision: Allow}\n", ""));
+    assert_has(&mqadmin.exits(1, &prune.replace("teams", "cut")).await.stderr, &["all ACLs of user c", "--force"]);
+
+    mqadmin.ok("createUser -c C1 -u proxy -p secret -t Super").await;
+    assert_has(&mqadmin.exits(1, prune).await.stderr, &["super user proxy", "--force"]);
+    assert_has(&mqadmin.ok(&format!("{prune} --force")).await.stdout, &["user proxy: present -> removed"]);
+
+    mqadmin.ok("updateUser -c C1 -u a -p rotated --keep-old 1h").await;
+    assert_has(&mqadmin.exits(1, "apply -c C1 -f teams.yaml").await.stderr, &["user a has two passwords", "--force"]);
+    assert_eq!(exported(&mqadmin).await["users"]["a"]["password"], "rotated");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_truncation_of_a_file_empties_the_cluster() {
     let (_cluster, mqadmin) = start(Cluster::builder()).await;
     let ends = TEAMS.match_indices('\n').map(|(end, _)| end).chain([0]);

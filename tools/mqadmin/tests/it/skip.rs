@@ -200,7 +200,7 @@ async fn a_skip_needs_exactly_the_permissions_of_a_reset() {
     const OF_TOPIC: (&str, &str) = ("of-topic", "topic-password");
     let builder = Cluster::builder()
         .user(OPERATOR, &[("Group:billing", "Update"), ("Topic:orders", "Update")])
-        .user(OF_GROUP, &[("Group:billing", "Update"), ("Topic:orders", "Sub")])
+        .user(OF_GROUP, &[("Group:billing", "Update"), ("Topic:orders", "Pub,Get")])
         .user(OF_TOPIC, &[("Group:billing", "Sub"), ("Topic:orders", "Update")]);
     let (_cluster, mqadmin, master) = start_with_messages(builder).await;
     for user in [OF_GROUP, OF_TOPIC] {
