@@ -20,6 +20,7 @@ const WAITS_ITSELF: &[Code] = &[
     Code::RECALL_MESSAGE,
     Code::CANCEL_SCHEDULED_MESSAGE,
     Code::RESUME_CHECK_HALF_MESSAGE,
+    Code::SET_TOPIC_MOVE,
 ];
 
 /// Why a failover that undoes the request loses nothing.
@@ -35,7 +36,7 @@ const HARMLESS: &[(&[Code], &str)] = &[
     (&[Code::LITE_SUBSCRIPTION_CTL, Code::RESTORE_LITE_SUBSCRIPTION], "it is repeated to a new master"),
     (&[Code::NOTIFICATION, Code::POLLING_INFO, Code::TRIGGER_LITE_DISPATCH], "it stores nothing"),
     (&[Code::STORE_TRACE], "traces may have gaps, and no client waits for them"),
-    (&[Code::CANCEL_LONG_POLL], "it stores nothing"),
+    (&[Code::CANCEL_LONG_POLL, Code::DELETE_TOPIC_ROUTE], "it stores nothing"),
     (&[Code::SYNC_GROUP_CREATION_TIME], "it precedes the pop, whose offset is replicated with it"),
     (&[Code::GET_CONSUMER_LIST_BY_GROUP, Code::QUERY_ASSIGNMENT, Code::CONSUME_MESSAGE_DIRECTLY], "it stores nothing"),
 ];
