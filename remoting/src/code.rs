@@ -243,6 +243,9 @@ codes! {
         CHECK_PERMISSIONS = 900019,
         GET_NAMED_METADATA = 900020,
         DELETE_TOPIC_ROUTE = 900021,
+        PURGE_TOPIC = 900022,
+        GET_PURGES = 900023,
+        SET_TOPIC_MOVE = 900024,
     }
 }
 

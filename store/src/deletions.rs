@@ -7,6 +7,8 @@
 //! Threads: any thread may read; changes are saved one after another. Crash: a deletion is saved as *pending* before
 //! anything is removed, so that the broker can finish it at the next startup.
 
+mod purges;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
@@ -18,6 +20,8 @@ use config::store_layout;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
+pub use self::purges::Purge;
+use self::purges::PurgeEntry;
 use crate::commitlog::CommitLog;
 use crate::error::StoreError;
 use crate::json_file::{JsonFile, Parsed, Patch};
@@ -62,6 +66,8 @@ pub struct Deletions {
     table: RwLock<Table>,
     /// The highest log offset of a deletion. Later records need no lookup.
     max_offset: AtomicU64,
+    /// The same for purges.
+    max_purge_offset: AtomicU64,
     dirty: AtomicBool,
     saving: Mutex<()>,
     /// A deletion is also kept while tiered storage has messages that it covers.
@@ -74,9 +80,13 @@ struct Table {
     topics: BTreeMap<String, Entry>,
     groups: BTreeMap<String, Entry>,
     pending: Targets,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    purges: BTreeMap<String, PurgeEntry>,
     /// The names whose entries have changed since the last save.
     #[serde(skip)]
     unsaved: Targets,
+    #[serde(skip)]
+    unsaved_purges: BTreeSet<String>,
     /// The number of entries after the last search for needless ones.
     #[serde(skip)]
     pruned_len: usize,
@@ -170,6 +180,7 @@ impl Deletions {
 
     fn write(&self) -> Result<(), StoreError> {
         let unsaved = std::mem::take(&mut self.table.write().unsaved);
+        let unsaved_purges = std::mem::take(&mut self.table.write().unsaved_purges);
         let table = self.table.read();
         if !self.file.can_append() {
             let text = to_json(&*table);
@@ -183,6 +194,7 @@ impl Deletions {
         {
             names.iter().for_each(|name| patch.set_row(member, name, entries.get(name).map(to_json)));
         }
+        unsaved_purges.iter().for_each(|topic| patch.set_row("purges", topic, table.purges.get(topic).map(to_json)));
         drop(table);
         self.file.append(&patch)
     }
@@ -197,7 +209,13 @@ impl Deletions {
     /// Records a deletion in memory, and drops those that are no longer needed.
     pub fn record(&self, targets: &Targets, deletion: Deletion, log: &CommitLog) {
         let entry = Entry::new(deletion, log);
-        let Table { topics, groups, unsaved, pruned_len, .. } = &mut *self.table.write();
+        let Table { topics, groups, purges, unsaved, unsaved_purges, pruned_len, .. } = &mut *self.table.write();
+        for topic in &targets.topics {
+            if purges.get(topic).is_some_and(|purge| purge.position.log_offset <= deletion.log_offset) {
+                purges.remove(topic);
+                unsaved_purges.insert(topic.clone());
+            }
+        }
         // A search visits all entries, so it waits until there are an eighth more.
         let is_due = topics.len() + groups.len() + targets.topics.len() + targets.groups.len() > *pruned_len / 8 * 9;
         for (entries, names, unsaved) in
@@ -257,24 +275,28 @@ impl Deletions {
         let sorted: BTreeSet<_> = table.entries().copied().collect();
         let valid_until = sorted.iter().rev().find(is_valid).map_or(0, |entry| entry.log_offset);
         let changed = sorted.last().is_some_and(|last| last.log_offset > valid_until);
-        for entries in [&mut table.topics, &mut table.groups] {
-            entries.retain(|name, entry| {
-                if entry.log_offset <= valid_until {
-                    return true;
-                }
-                let only_truncated = entry.log_offset > range.end && last_timestamp < entry.time;
-                if only_truncated {
-                    *entry = Entry::new(Deletion { log_offset: range.end, time: entry.time }, log);
-                } else {
-                    tracing::warn!(name, "the commit log was rewritten after a deletion: the deletion is forgotten");
-                }
-                only_truncated
-            });
-        }
+        let still_holds = |name: &String, entry: &mut Entry| {
+            if entry.log_offset <= valid_until {
+                return true;
+            }
+            let only_truncated = entry.log_offset > range.end && last_timestamp < entry.time;
+            if only_truncated {
+                *entry = Entry::new(Deletion { log_offset: range.end, time: entry.time }, log);
+            } else {
+                tracing::warn!(name, "the commit log was rewritten after a deletion: the deletion is forgotten");
+            }
+            only_truncated
+        };
+        table.topics.retain(still_holds);
+        table.groups.retain(still_holds);
+        table.purges.retain(|topic, purge| still_holds(topic, &mut purge.position));
+        let max_deletion = table.topics.values().chain(table.groups.values()).map(|entry| entry.log_offset).max();
+        let max_purge = table.purges.values().map(|purge| purge.position.log_offset).max();
         let deletions = Deletions {
             file,
             remote: OnceLock::new(),
-            max_offset: AtomicU64::new(table.entries().map(|entry| entry.log_offset).max().unwrap_or(0)),
+            max_offset: AtomicU64::new(max_deletion.unwrap_or(0)),
+            max_purge_offset: AtomicU64::new(max_purge.unwrap_or(0)),
             table: RwLock::new(table),
             dirty: AtomicBool::new(changed || has_journal),
             saving: Mutex::new(()),
@@ -289,7 +311,7 @@ impl Deletions {
 
 impl Table {
     fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.topics.values().chain(self.groups.values())
+        self.topics.values().chain(self.groups.values()).chain(self.purges.values().map(|purge| &purge.position))
     }
 }
 

@@ -4,6 +4,7 @@
 //! lock of the append path, and allocates only when the reused result must grow, or to verify a block of tags codes.
 
 mod lookup;
+mod purged;
 pub(crate) mod remote;
 mod tags;
 mod verify;
@@ -11,6 +12,7 @@ mod verify;
 use std::ops::Range;
 
 pub(crate) use self::lookup::by_key;
+pub(crate) use self::purged::PurgeFilter;
 use self::tags::TagsCodes;
 pub(crate) use self::verify::with_virtual_offset;
 use crate::commitlog::CommitLog;

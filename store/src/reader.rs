@@ -123,8 +123,15 @@ impl Store {
         let core = self.core();
         let source = core.source();
         let limits = ReadLimits::of(&core.options.config.load(), core.dispatcher.has_copied_log());
-        if let Some(compacted) = queue.compacted_log() {
+        let purge_filter = read::PurgeFilter::new(&core.deletions, queue, request.offset, filter);
+        let filter = purge_filter.as_ref().map_or(filter, |filter| filter as &dyn ReadFilter);
+        // A read before a purge gets the status of any queue whose start has moved.
+        let is_purged = || queue.purged_offset() > request.offset.max(0);
+        if let Some(compacted) = queue.compacted_log().filter(|_| !is_purged()) {
             compacted.read(&limits, request, result);
+            if let purged @ 1.. = queue.purged_offset() {
+                result.min_offset = result.min_offset.max(purged);
+            }
         } else if queue.awaits_restore() {
             result.begin(0, 0);
             result.next_offset = request.offset;
@@ -319,7 +326,10 @@ impl Store {
         self.check_restored(queue.topic(), queue.id())?;
         if let Some(compacted) = queue.compacted_log() {
             let end = queue.max_offset();
-            return Ok(compacted.offset_by_time(timestamp, bound).map_or(end, |offset| offset.min(end)));
+            return Ok(compacted
+                .offset_by_time(timestamp, bound)
+                .map_or(end, |offset| offset.min(end))
+                .max(queue.min_offset()));
         }
         read::remote::offset_by_time(self.core().source(), queue, timestamp, bound)
     }
@@ -361,8 +371,8 @@ impl Store {
         let core = self.core();
         let Some(index) = &core.index else { return Ok(QueryResult::default()) };
         query.max = query.max.min(usize::try_from(core.options.config.load().max_msgs_num_batch).unwrap_or(0));
-        // Earlier records belong to a deleted topic with the same name.
-        let topic_start = core.deletions.topic(query.topic).map_or(0, |deletion| deletion.log_offset);
+        // Earlier records are purged, or belong to a deleted topic with the same name.
+        let topic_start = core.deletions.start_of_topic(query.topic);
         let mut result = read::by_key(index, core.source(), &query, topic_start);
         let mut completed = Ok(());
         if let Some(remote) = core.remote() {

@@ -51,6 +51,7 @@ impl Store {
                 start => core.queues.restore().begin_if_marked(start),
             }
         }
+        core.queues.follow_purges(&core.deletions);
         // Dropped, and with that closed, when the threads cannot be started.
         let store = Arc::new(Store { core: Arc::new(core) });
         Core::start(&store.core)?;
@@ -355,6 +356,11 @@ impl Store {
     /// A file could not be deleted; the queues are removed nevertheless.
     pub fn apply_deletion(&self, targets: &Targets, deletion: Deletion) -> Result<(), StoreError> {
         self.core.apply_deletion(targets, deletion)
+    }
+
+    /// Makes the queues of a topic follow its purge in [`Store::deletions`]. The purged records must be dispatched.
+    pub fn apply_purge(&self, topic: &str) {
+        self.core.queues.apply_purge(topic);
     }
 
     /// Lets a replica's queue that never had an entry continue at `next`, the end of the master's expired messages.

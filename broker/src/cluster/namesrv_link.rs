@@ -231,6 +231,17 @@ impl NamesrvLink {
         Ok(())
     }
 
+    /// Takes this broker out of the route of a topic that it has deleted, and leaves the other brokers in it. Java's name
+    /// servers keep an entry without queues.
+    pub(crate) async fn leave_route(&self, topic: &str) {
+        let _turn = self.turn.lock().await;
+        if !self.tables.topics.contains(topic) {
+            let no_queues = remoting::body::topic::TopicConfig::new(topic, 0, 0);
+            let command = requests::register_topic(&self.tables.identity, &no_queues);
+            self.servers.send(&self.servers.addresses(), &command, SHORT_TIMEOUT).await;
+        }
+    }
+
     /// Registers the queued topics. Returns when all name servers that can be reached have them.
     pub async fn register_changed(&self) {
         let mut sent = self.turn.lock().await;

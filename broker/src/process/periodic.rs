@@ -59,6 +59,7 @@ impl TaskSpawner<'_> {
         self.run("pop-order-timeouts", async |parts, stop| parts.popper.free_ordered_queues(stop).await);
         self.run("static-topics-cleanup", async |parts, stop| parts.static_cleaner.run(stop).await);
         self.run("queue-layouts", async |parts, stop| _ = stop.run_until_cancelled(parts.layout_sync.run()).await);
+        self.run("topic-moves", async |parts, stop| _ = stop.run_until_cancelled(parts.move_follower().run()).await);
         self.run("store-host-lookup", async |parts, stop| {
             if let Some(host) = stop.run_until_cancelled(parts.tables.identity.corrected_store_host()).await.flatten() {
                 tracing::info!(%host, "brokerIP1 is resolved: new messages and their ids have this address");

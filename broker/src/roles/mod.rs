@@ -7,3 +7,5 @@ pub mod controller_link;
 pub(crate) mod deletion;
 pub mod failover;
 pub(crate) mod member_expiry;
+pub(crate) mod purge;
+pub(crate) mod topic_move;

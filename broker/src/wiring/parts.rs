@@ -55,6 +55,8 @@ use crate::roles::controller_link::ControllerLink;
 use crate::roles::deletion::Deleter;
 use crate::roles::failover::master_services::MasterServices;
 use crate::roles::failover::{ActingMaster, Relay, RoleSwitch, Slave};
+use crate::roles::purge::Purger;
+use crate::roles::topic_move::MoveFollower;
 use crate::wiring::start_error::StartError;
 
 /// The parts of a broker. A handler takes the few that it uses.
@@ -281,6 +283,29 @@ impl Parts {
         parts.deleter().reconcile();
         parts.tier.iter().for_each(|tier| tier::attach(&parts, tier));
         Ok(parts)
+    }
+
+    /// The service with which the target of a topic's move follows its source.
+    pub(crate) fn move_follower(&self) -> MoveFollower {
+        MoveFollower {
+            tables: self.tables.clone(),
+            consumers: self.clients.consumers.clone(),
+            locks: self.clients.locks.clone(),
+            link: self.link.clone(),
+            other_masters: self.logical.other_masters.clone(),
+            popper: self.popper.clone(),
+        }
+    }
+
+    /// The service that purges topics.
+    pub(crate) fn purger(&self) -> Purger {
+        Purger {
+            tables: self.tables.clone(),
+            store: self.store.clone(),
+            popper: self.popper.clone(),
+            timer: self.timer.clone(),
+            state_log: self.state_log.clone(),
+        }
     }
 
     /// The service that deletes topics and groups.

@@ -121,6 +121,21 @@ async fn a_proxy_judges_receipt_handles_by_the_clock_of_the_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_without_groups_holds_a_drain_for_its_retention_time() {
+    let mut cluster = Cluster::builder().masters(2).start().await;
+    let topic = requests::create_topic("audit", 1).field("attributes", "+retention.hours=720");
+    cluster.create_topic(topic, cluster.groups()).await;
+    cluster.client(0).send("audit", 0, "", "m").await;
+    let mqadmin = cluster.mqadmin();
+    let line = "drain -b bk1 --force --grace 0";
+    let report = mqadmin.exits(3, line).await.stdout;
+    assert!(report.contains("messages without a group: topic audit"), "{report}");
+    restart_with_trusted_offset(&mut cluster, 0, 721 * HOUR_MILLIS).await;
+    cluster.master_of(0).await;
+    mqadmin.ok(&format!("{line} --wait 60s")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_step_forward_frees_no_queue_lock() {
     let mut cluster = start(Cluster::builder()).await;
     let client = cluster.client(0);

@@ -2,7 +2,7 @@
 
 use crate::page;
 
-const MAX_MANUAL_WORDS: usize = 96_000;
+const MAX_MANUAL_WORDS: usize = 98_000;
 const MAX_PATH_WORDS: usize = 9_500;
 
 fn count_words(pages: &[String]) -> usize {

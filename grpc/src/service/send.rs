@@ -15,6 +15,7 @@ use auth::{Action, Need, ResourceKind};
 use bytes::{BufMut, Bytes};
 use config::system_names::{DLQ_PREFIX, RETRY_PREFIX};
 use remoting::attributes::TOPIC_LIMIT_REMARK;
+use remoting::body::topic_move::MOVED_REMARK;
 use remoting::fields::Text;
 use remoting::header::SendRequest;
 use remoting::sharding::NoQueue;
@@ -37,6 +38,9 @@ const LIGHT_QUEUES: &str = store::record::properties::name::INNER_MULTI_DISPATCH
 const BATCH_ENTRY_OVERHEAD: usize = 22;
 /// A broker counts as failed if a send takes this long.
 const SLOW_SEND: Duration = Duration::from_secs(1);
+/// A send waits so long for the route after a topic's move. SDKs wait 3 s for a response.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(2);
+const MOVE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Service {
     pub(crate) async fn send_message(
@@ -95,6 +99,14 @@ impl Service {
                 // The selector now avoids the broker that is down.
                 result = Box::pin(self.store(caller, target, batch)).await;
             }
+            let route_after_move;
+            if result.as_ref().is_err_and(|error| error.message.contains(MOVED_REMARK)) {
+                route_after_move = Box::pin(self.await_move(target, &batch[0])).await;
+                if let Some(sharded) = &route_after_move {
+                    let target = Target { topic, route: &sharded.route, sharded: Some(sharded) };
+                    result = Box::pin(self.store(caller, target, batch)).await;
+                }
+            }
             match result {
                 Ok((broker, sent)) => {
                     if self.backend.is_traced(topic) {
@@ -111,6 +123,21 @@ impl Service {
             }
         }
         Ok(SendResponse { status: Some(status), entries })
+    }
+
+    /// Waits for a route in which a key has left the broker that has rejected it as moved.
+    async fn await_move(&self, old: Target<'_>, message: &Outgoing<'_>) -> Option<Arc<ShardedRoute>> {
+        let key = message.sharding_key?;
+        let (source, _) = old.sharded?.queue(key).ok()?;
+        let next_route = async {
+            loop {
+                match self.backend.sharded_route(old.topic).await {
+                    Ok(route) if route.queue(key).is_ok_and(|(broker, _)| broker != source) => return route,
+                    _ => tokio::time::sleep(MOVE_POLL_INTERVAL).await,
+                }
+            }
+        };
+        tokio::time::timeout(MOVE_TIMEOUT, next_route).await.ok()
     }
 
     /// Checks that a topic accepts messages of a type.

@@ -64,6 +64,11 @@ impl Routes {
                 break;
             }
             let broker = queue.broker_name.as_str();
+            if (queue.perm, queue.read_queue_nums, queue.write_queue_nums) == (0, 0, 0) {
+                // The broker has deleted its part of the topic.
+                self.remove_queue(&mut members, broker, topic);
+                continue;
+            }
             if members.lacks_room(broker, topic) {
                 tracing::warn!(topic, broker, "topic not registered: the name server has no room for more topics");
                 return Err(Refused::Topics(1));

@@ -1,5 +1,6 @@
 //! The route of a topic: built from the tables, encoded and cached.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -7,9 +8,10 @@ use config::system_names::SYNC_MEMBER_PREFIX;
 use remoting::body::fastjson;
 use remoting::body::route::{BrokerData, TopicRouteData};
 use remoting::body::topic::PERM_WRITE;
+use remoting::body::topic_move::{FLAG_AWAITS_MOVE, FLAG_MOVED};
 
 use super::brokers::{Instance, MASTER_ID};
-use super::topics::{AnswerKey, Topic};
+use super::topics::{AnswerKey, BrokerQueues, Topic};
 use super::{Listener, Routes};
 use crate::kv::ORDER_TOPIC_CONFIG;
 
@@ -84,7 +86,8 @@ impl Routes {
     ) -> Option<TopicRouteData> {
         let shows_groups = master == MasterAddress::OfGroup && !topic.starts_with(SYNC_MEMBER_PREFIX);
         // The queues are read first, because a returning master is published before they become writable.
-        let all_queues = entry.queues();
+        let mut all_queues = entry.queues();
+        complete_move(&mut all_queues);
         let brokers = self.brokers.load();
         let mut route = TopicRouteData::default();
         for (name, queues) in all_queues {
@@ -112,6 +115,18 @@ impl Routes {
             promote_slaves(&mut route);
         }
         Some(route)
+    }
+}
+
+/// Makes the target of a [topic's move](remoting::body::topic_move) writable with the registration in which its source
+/// gives the write permission up.
+fn complete_move(all_queues: &mut [(Arc<str>, BrokerQueues)]) {
+    let has_moved = all_queues.iter().any(|(_, queues)| queues.topic_sys_flag & FLAG_MOVED != 0);
+    for (_, queues) in all_queues {
+        if has_moved && queues.topic_sys_flag & FLAG_AWAITS_MOVE != 0 {
+            queues.perm |= PERM_WRITE;
+        }
+        queues.topic_sys_flag &= !(FLAG_MOVED | FLAG_AWAITS_MOVE);
     }
 }
 

@@ -3,10 +3,12 @@
 //! A group may consume a topic without ever having reached this broker. So a tool first collects the
 //! [`Part::Subscriptions`] of all brokers, and then sends them in the body of its request for another part.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::topic_move::MoveStatus;
 use super::topic_sizes::{DiskForecast, TopicSize};
 
 /// The field of SET_DRAINING (900010): `true` starts a drain, and `false` cancels it.
@@ -21,8 +23,11 @@ pub enum Part {
     Subscriptions,
     /// [`Backlog::blocked`] and [`Backlog::overdue`].
     Blocked,
-    /// [`Backlog::subscriptions`], [`Backlog::pending`] and the fields after it. It needs Get on the cluster.
+    /// [`Backlog::subscriptions`], [`Backlog::pending`] and the fields after it. It needs Get on the cluster. The
+    /// request's field `topic` limits it to one topic.
     Pending,
+    /// Only [`Backlog::moves`], which the other parts have too, except the first. `topic` limits it to one topic.
+    Moves,
 }
 
 impl Part {
@@ -32,12 +37,13 @@ impl Part {
             Part::Subscriptions => "subscriptions",
             Part::Blocked => "blocked",
             Part::Pending => "pending",
+            Part::Moves => "moves",
         }
     }
 
     /// The reverse of [`Part::name`].
     pub fn from_name(name: &str) -> Option<Part> {
-        [Part::Subscriptions, Part::Blocked, Part::Pending].into_iter().find(|part| part.name() == name)
+        [Part::Subscriptions, Part::Blocked, Part::Pending, Part::Moves].into_iter().find(|part| part.name() == name)
     }
 }
 
@@ -61,6 +67,12 @@ pub struct Backlog {
     pub unconsumed_topics: Vec<String>,
     /// The topics in whose queue layout this broker has a place.
     pub sharded_topics: Vec<String>,
+    /// The topics that move from or to this broker.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub moves: BTreeMap<String, MoveStatus>,
+    /// The topics of [`Backlog::subscriptions`] that have a broadcasting group.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub broadcast_topics: BTreeSet<String>,
     /// What retention has deleted too early since the broker's startup.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<Undelivered>,

@@ -25,6 +25,9 @@ header! {
     pub struct CreateTopicList<'a>: rpc {}
 }
 
+/// With this field of DELETE_TOPIC_IN_BROKER, FerroMQ also leaves the topic's route, which keeps its other brokers.
+pub const LEAVE_ROUTE: &str = "leaveRoute";
+
 header! {
     /// DELETE_TOPIC_IN_BROKER (215).
     pub struct DeleteTopic<'a>: topic {

@@ -131,6 +131,9 @@ fn every_request_code_is_javas() {
     javas.insert("CHECK_PERMISSIONS".to_owned(), 900_019);
     javas.insert("GET_NAMED_METADATA".to_owned(), 900_020);
     javas.insert("DELETE_TOPIC_ROUTE".to_owned(), 900_021);
+    javas.insert("PURGE_TOPIC".to_owned(), 900_022);
+    javas.insert("GET_PURGES".to_owned(), 900_023);
+    javas.insert("SET_TOPIC_MOVE".to_owned(), 900_024);
     assert_eq!(ours, javas);
 }
 

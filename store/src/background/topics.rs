@@ -120,6 +120,7 @@ impl Core {
             return Ok(());
         }
         let begun = self.dispatcher.paused(|| if queue.max_offset() == 0 { queue.begin_empty(next) } else { Ok(()) });
+        queue.apply_purge();
         self.note_files();
         self.dispatch();
         begun.and_then(|()| queue.flush())
@@ -250,6 +251,8 @@ impl Core {
             clean::is_dead(queue, start)
                 && queue.min_offset() >= queue.min_stored_offset()
                 && queue.compacted_log().is_none()
+                // The purge would also hide the offsets of a queue that begins again.
+                && queue.purged_offset() == 0
                 && !keep(queue.topic())
                 && self.log.retire(queue.next_offset(), |now| now == next)
         };

@@ -52,6 +52,7 @@ impl Dispatcher {
                 }) {
                     Ok(true) => {}
                     Ok(false) => {
+                        fresh.apply_purge();
                         queues.replace(old, fresh)?;
                         break;
                     }

@@ -36,13 +36,18 @@ impl Queue {
         self.min_stored_offset()
     }
 
-    /// Counts the records that begin before `log_end`, which must be the end of a record. Only one thread may count.
+    /// Counts the records that begin before `log_end`, which must be the end of a record, without the purged ones. Only one
+    /// thread may count.
     pub fn count_log_bytes(&self, log_end: u64, deadline: Instant) -> LogBytes {
         let Some(files) = self.files.get() else { return LogBytes { total: Some(0), added: 0 } };
         let (log_end, mut indexes) = (log_end.cast_signed(), self.indexes());
         if self.max_phys() > log_end {
             let first_later = self.partition(indexes.start, indexes.end, |entry| entry.unit.phys < log_end);
             indexes.end = first_later.unwrap_or(indexes.start);
+        }
+        if let purged @ 1.. = self.purged_offset() {
+            let first_kept = self.partition(indexes.start, indexes.end, |entry| entry.offset < purged);
+            indexes.start = first_kept.unwrap_or(indexes.start);
         }
         let (mut total, mut added) = (0, 0);
         for file in files.snapshot().iter() {

@@ -17,6 +17,7 @@ mod listing;
 mod log_bytes;
 mod mapped;
 mod mark;
+mod purge;
 mod recover;
 mod repair;
 mod sync;
@@ -56,6 +57,7 @@ use self::database::StoredUnits;
 use self::ext::QueueExt;
 use self::files::{Shape, UnitFiles};
 use crate::compacted::CompactionLog;
+use crate::deletions::Deletions;
 use crate::error::StoreError;
 use crate::index::KeyHash;
 use crate::lmq::LiteTopic;
@@ -86,6 +88,8 @@ pub(crate) struct Shared {
     /// Tiered storage is on.
     pub(crate) has_remote: AtomicBool,
     pub(crate) restore: PendingRestore,
+    /// This has the purges. It is set when the store has recovered.
+    pub(crate) deletions: OnceLock<Arc<Deletions>>,
 }
 
 impl Shared {
@@ -156,6 +160,8 @@ pub struct Queue {
     min: AtomicI64,
     /// Lower offsets are not readable, because their messages have passed the topic's retention time.
     hidden: AtomicI64,
+    /// Lower offsets are not readable, because their messages are purged.
+    purged: AtomicI64,
     /// Tiered storage has no message below this offset; -1 until it has been asked.
     remote_min: AtomicI64,
     /// The consume queue extension, if the queue has one.
@@ -209,6 +215,7 @@ impl Queue {
             flushed: AtomicI64::new(0),
             compacted: OnceLock::new(),
             hidden: AtomicI64::new(0),
+            purged: AtomicI64::new(0),
             remote_min: AtomicI64::new(-1),
             key_prefix,
             own_fingerprint: AtomicU64::new(0),
@@ -230,14 +237,14 @@ impl Queue {
 
     /// Lowest readable queue offset. With tiered storage it may be too low, until that has been asked.
     ///
-    /// Nothing expires from a compacted queue, so it always begins at 0. Replaced messages leave a gap there as they do
-    /// elsewhere, and a consumer in a gap has lost nothing.
+    /// Nothing expires from a compacted queue, so only a purge moves its start. Replaced messages leave a gap there as
+    /// they do elsewhere, and a consumer in a gap has lost nothing.
     pub fn min_offset(&self) -> i64 {
         if self.is_compacted() {
-            return 0;
+            return self.purged_offset();
         }
         let remote_min = if self.is_tiered() { self.remote_min.load(Ordering::Relaxed) } else { i64::MAX };
-        self.min_stored_offset().min(remote_min).max(self.hidden.load(Ordering::Relaxed))
+        self.min_stored_offset().min(remote_min).max(self.hidden.load(Ordering::Relaxed)).max(self.purged_offset())
     }
 
     pub(crate) fn is_tiered(&self) -> bool {
@@ -246,7 +253,7 @@ impl Queue {
 
     /// The lowest readable queue offset with a local entry.
     pub fn local_min_offset(&self) -> i64 {
-        self.min_stored_offset().max(self.hidden.load(Ordering::Relaxed))
+        self.min_stored_offset().max(self.hidden.load(Ordering::Relaxed)).max(self.purged_offset())
     }
 
     /// Whether the queue has no local record, and may yet get its offsets from tiered storage. Ask before reading them.

@@ -26,8 +26,9 @@ use self::retention::RetentionIndex;
 use super::ext::QueueExt;
 use super::files::Shape;
 use super::{Queue, Shared, Storage};
+use crate::deletions::Deletions;
 use crate::error::StoreError;
-use crate::lmq::{QUEUE_ID, is_lmq};
+use crate::lmq::{LITE_PREFIX, QUEUE_ID, is_lmq};
 use crate::name_case::NameCase;
 use crate::pending_restore::PendingRestore;
 use crate::record::RecordView;
@@ -138,6 +139,7 @@ impl QueueTable {
             files_missing: AtomicBool::new(false),
             has_remote: AtomicBool::new(false),
             restore: PendingRestore::new(&options.root),
+            deletions: OnceLock::new(),
             storage: Arc::new(Storage::new(&options.root.join("consumequeue"))),
         });
         QueueTable {
@@ -286,6 +288,27 @@ impl QueueTable {
     /// The topics outside of the database of lite topics.
     pub(crate) fn topics_in_files(&self) -> Vec<Arc<str>> {
         self.topics.read().keys().cloned().collect()
+    }
+
+    /// Makes the queues follow the recorded purges from now on. Only the first call sets the record.
+    pub(crate) fn follow_purges(&self, deletions: &Arc<Deletions>) {
+        self.shared.deletions.get_or_init(|| Arc::clone(deletions));
+        if deletions.any_purge_after(0) {
+            let queues = self.all_in_files().into_iter().chain(self.lite.database.resident_queues(""));
+            queues.for_each(|queue| queue.apply_purge());
+        }
+    }
+
+    /// Makes the queues of a topic and its lite topics follow its recorded purge.
+    pub(crate) fn apply_purge(&self, topic: &str) {
+        let prefix = format!("{LITE_PREFIX}{topic}$");
+        let mut queues = self.of_topic(topic);
+        if self.light() > 0 {
+            queues.extend(self.all_in_files().into_iter().filter(|queue| queue.topic().starts_with(&prefix)));
+            // The others follow when they are loaded.
+            queues.extend(self.lite.database.resident_queues(&prefix));
+        }
+        queues.iter().for_each(|queue| queue.apply_purge());
     }
 
     /// Makes the minimum offsets cover tiered storage.

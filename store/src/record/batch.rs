@@ -53,6 +53,11 @@ pub fn count(bytes: &[u8]) -> Result<usize, BatchError> {
     Ok(count)
 }
 
+/// Returns the first message of a batch.
+pub fn first(bytes: &[u8]) -> Option<Inner<'_>> {
+    one(bytes).map(|(inner, _)| inner)
+}
+
 fn one(bytes: &[u8]) -> Option<(Inner<'_>, &[u8])> {
     let bytes = bytes.get(12..)?;
     let (flag, bytes) = bytes.split_first_chunk::<4>()?;

@@ -113,6 +113,7 @@ impl Store {
         }
         let Some(_change) = self.core().begin_change().filter(|_| restore.is_pending()) else { return Ok(()) };
         self.sync_all()?;
+        self.core().queues.follow_purges(&self.core().deletions);
         *positions = Vec::new();
         restore.end()
     }
@@ -156,6 +157,7 @@ impl Store {
             core.queues.note_dirty(&queue);
             queue.correct_min(start.cast_signed())
         })?;
+        queue.apply_purge();
         core.dispatch();
         if let Some(arrived) = &core.options.arrived {
             arrived(&Arrival { queue: &queue, max_offset: queue.max_offset() });

@@ -71,7 +71,7 @@ pub(crate) fn cutoff(now: i64, retention: Duration) -> i64 {
     now.saturating_sub(i64::try_from(retention.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// Moves the horizons of the commit `next` past the spans that have expired.
+/// Moves the horizons of the commit `next` past the spans that have expired, and past the purged messages.
 pub(crate) async fn advance(
     catalog: &Catalog,
     next: &mut Manifest,
@@ -104,6 +104,12 @@ pub(crate) async fn advance(
     for (topic, time) in retention.topics {
         let horizon = old.of(&topic).max(first_retained[&time]);
         topics.insert(topic, horizon);
+    }
+    for (topic, purge) in store.deletions().purges_after(0) {
+        if (default + 1..=next.end).contains(&purge.log_offset) {
+            let horizon = topics.entry(topic).or_default();
+            *horizon = purge.log_offset.max(*horizon);
+        }
     }
     let new = Horizons::new(default, topics);
     let passed = old.topics.keys().chain(new.topics.keys()).map(|topic| old.of(topic)..new.of(topic));

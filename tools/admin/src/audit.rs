@@ -17,10 +17,11 @@ use remoting::{Command, RequestCode};
 pub use self::agreement::Disagreement;
 pub(crate) use self::routes::Routes;
 pub(crate) use self::tls::TlsAudit;
-use crate::backlog::elsewhere;
-use crate::drain::DrainStatus;
+use crate::backlog::{BacklogQuery, elsewhere};
+use crate::drain::{DrainScope, DrainStatus};
 use crate::metadata::Metadata;
 use crate::snapshot::{Gap, Missing, Scope, Snapshot};
+use crate::topic_move::{self, TopicMove};
 use crate::{Admin, Broker, Error};
 
 /// In this runtime entry, a broker with a certificate names its controllers.
@@ -35,6 +36,8 @@ pub struct Audit {
     pub has_all_records: bool,
     /// The replica groups that are draining.
     pub drains: Vec<DrainStatus>,
+    /// The topics that are moving to another replica group.
+    pub moves: Vec<TopicMove>,
     /// What could not be read for another reason than a permission.
     pub gaps: Vec<Gap>,
     /// Of the masters that report one.
@@ -68,6 +71,7 @@ impl Audit {
         self.routes.read_only.retain(|other| other == topic);
         self.routes.excess_write_queues.retain(|(other, _), _| other == topic);
         self.routes.rejected_keys.retain(|other, _| other == topic);
+        self.moves.retain(|it| it.topic == topic);
         self.missing_topics.clear();
     }
 
@@ -110,6 +114,11 @@ impl Admin {
             self.audit_backlogs(masters, group, &mut audit).await;
         }
         audit.routes = self.audit_routes(snapshot, &records).await;
+        for TopicMove { topic, source, target, .. } in &audit.moves {
+            for broker in [source, target] {
+                audit.routes.closed_masters.entry(broker.clone()).and_modify(|topics| _ = topics.remove(topic));
+            }
+        }
         for server in snapshot.name_servers.iter().filter(|server| server.error.is_none()) {
             let request = Command::request(RequestCode::GET_BROKER_CLUSTER_INFO).field(UPTIME_MILLIS, true);
             let Ok(response) = self.call(&server.address, request).await else { continue };
@@ -150,7 +159,9 @@ impl Admin {
     }
 
     async fn audit_backlogs(&self, masters: Vec<Broker>, group: Option<&str>, audit: &mut Audit) {
-        let ask = |broker: Broker| async move { self.backlog(&broker.address, Part::Subscriptions, group, &[]).await };
+        let ask = |broker: Broker| async move {
+            self.backlog(&broker.address, BacklogQuery { group, ..BacklogQuery::of(Part::Subscriptions) }).await
+        };
         let mut known = Vec::new();
         for (broker, result) in self.each(masters, ask).await {
             known.extend(audit.check(&broker, Missing::Groups, result).flatten().map(|it| (broker, it.subscriptions)));
@@ -159,16 +170,22 @@ impl Admin {
         let others: Vec<_> = known.iter().map(|(_, own)| elsewhere(own, all())).collect();
         let mut requests = Vec::new();
         for ((broker, _), others) in known.iter().zip(&others) {
-            requests.push(self.backlog(&broker.address, Part::Blocked, group, others));
+            requests
+                .push(self.backlog(&broker.address, BacklogQuery { group, others, ..BacklogQuery::of(Part::Blocked) }));
         }
         for ((broker, _), result) in known.iter().zip(join_all(requests).await) {
             let Some(backlog) = audit.check(broker, Missing::Groups, result).flatten() else { continue };
             if backlog.draining_since.is_some() && group.is_none() {
-                let status = self.drain_status(&broker.name, &[]).await;
+                let status = self.drain_status(DrainScope { broker: &broker.name, topic: None }, &[]).await;
                 let status = audit.check(broker, Missing::BrokerStatus, status);
                 audit.drains.extend(status);
             }
             audit.backlogs.push((broker.clone(), backlog));
+        }
+        audit.moves = topic_move::collect(audit.backlogs.iter().map(|(broker, backlog)| (broker, &backlog.moves)));
+        if let Some(group) = group {
+            audit.moves.iter_mut().for_each(|it| it.waiting_groups.retain(|waiting, _| waiting == group));
+            audit.moves.retain(|it| !it.waiting_groups.is_empty());
         }
         let begun: BTreeSet<_> = all().filter(|it| it.has_offsets).map(|it| &it.topic).collect();
         let doubtful: BTreeSet<_> = all().map(|it| it.topic.clone()).filter(|topic| !begun.contains(topic)).collect();

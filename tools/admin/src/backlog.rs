@@ -10,18 +10,30 @@ use crate::{Admin, Broker, Error, Replicas, Target};
 
 pub(crate) type SubscriptionsByMaster = BTreeMap<Broker, Vec<Subscription>>;
 
+/// The fields and the body of a request.
+#[derive(Clone, Copy)]
+pub(crate) struct BacklogQuery<'a> {
+    pub(crate) part: Part,
+    pub(crate) group: Option<&'a str>,
+    pub(crate) topic: Option<&'a str>,
+    /// The subscriptions of [`elsewhere`].
+    pub(crate) others: &'a [Subscription],
+}
+
+impl BacklogQuery<'_> {
+    /// Asks for a part, about all groups and topics.
+    pub(crate) fn of(part: Part) -> Self {
+        BacklogQuery { part, group: None, topic: None, others: &[] }
+    }
+}
+
 impl Admin {
-    /// `None` if the broker does not have the request. `others` are the subscriptions of [`elsewhere`].
-    pub(crate) async fn backlog(
-        &self,
-        address: &str,
-        part: Part,
-        group: Option<&str>,
-        others: &[Subscription],
-    ) -> Result<Option<Backlog>, Error> {
-        let body = serde_json::to_vec(others).map_err(|error| Error::InvalidInput(error.to_string()))?;
-        let request = Command::request(RequestCode::GET_BACKLOG).field("part", part.name()).body(body);
-        let request = group.into_iter().fold(request, |request, group| request.field("consumerGroup", group));
+    /// `None` if the broker does not have the request.
+    pub(crate) async fn backlog(&self, address: &str, query: BacklogQuery<'_>) -> Result<Option<Backlog>, Error> {
+        let body = serde_json::to_vec(query.others).map_err(|error| Error::InvalidInput(error.to_string()))?;
+        let request = Command::request(RequestCode::GET_BACKLOG).field("part", query.part.name()).body(body);
+        let request = query.group.into_iter().fold(request, |request, group| request.field("consumerGroup", group));
+        let request = query.topic.into_iter().fold(request, |request, topic| request.field("topic", topic));
         match self.call(address, request).await {
             Ok(response) => {
                 serde_json::from_slice(&response.body).map_err(|error| Error::invalid_response(address, error))
@@ -31,14 +43,15 @@ impl Admin {
         }
     }
 
-    /// Returns all that a master has yet to deliver, also to the groups that have never reached it.
+    /// Returns all that a master has yet to deliver of one topic or of all, also to the groups that have never reached it.
     pub(crate) async fn pending_backlog(
         &self,
         master: &Broker,
+        topic: Option<&str>,
         all: &SubscriptionsByMaster,
     ) -> Result<Option<Backlog>, Error> {
         let others = elsewhere(all.get(master).map_or(&[], Vec::as_slice), all.values().flatten());
-        self.backlog(&master.address, Part::Pending, None, &others).await
+        self.backlog(&master.address, BacklogQuery { topic, others: &others, ..BacklogQuery::of(Part::Pending) }).await
     }
 
     /// Fails unless all masters respond, because their groups may have messages on any broker.
@@ -50,7 +63,7 @@ impl Admin {
 
     /// A Java broker tells only where groups have offsets.
     async fn subscriptions(&self, address: &str) -> Result<Vec<Subscription>, Error> {
-        if let Some(backlog) = self.backlog(address, Part::Subscriptions, None, &[]).await? {
+        if let Some(backlog) = self.backlog(address, BacklogQuery::of(Part::Subscriptions)).await? {
             return Ok(backlog.subscriptions);
         }
         let offsets = self.stored_offsets(address).await?;

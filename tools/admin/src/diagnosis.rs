@@ -14,6 +14,7 @@ mod shadow;
 #[cfg(test)]
 mod tests;
 mod tier;
+mod topic_move;
 pub mod units;
 
 use std::cmp::Reverse;
@@ -303,7 +304,7 @@ causes! {
     BrokersDisagree = "brokers-disagree", "Brokers disagree";
     /// A name server lacks a broker that another one has.
     NameServersDisagree = "name-servers-disagree", "Name servers disagree";
-    /// A replica group is being drained.
+    /// A replica group is being drained, or a topic is moving.
     Draining = "draining", "Draining";
     /// A broker cannot upload to its tiered storage.
     StalledUpload = "stalled-upload", "Stalled upload";

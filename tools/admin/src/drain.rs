@@ -1,4 +1,4 @@
-//! Retires a replica group: no new messages reach it, and consumers finish those that it has.
+//! Retires a replica group, or its part of one topic: no new messages reach it, and consumers finish those that it has.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use remoting::sharding::{LayoutResponse, QueueLayout};
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::Serialize;
 
+use crate::backlog::BacklogQuery;
 use crate::partial::MAX_CONCURRENT_REQUESTS;
 use crate::topics::unless_missing;
 use crate::{Admin, Broker, Error, Replicas, Target, time};
@@ -26,12 +27,31 @@ pub struct DrainImpact {
     pub listed_topics: Vec<String>,
 }
 
+/// Says what a drain is about.
+#[derive(Clone, Copy, Debug)]
+pub struct DrainScope<'a> {
+    /// The name of the replica group.
+    pub broker: &'a str,
+    /// The topic that [moves](crate::topic_move) away from it. Without one, the drain is about all topics.
+    pub topic: Option<&'a str>,
+}
+
+/// Describes an entry, such as `12 unread: group billing, topic orders`.
+pub fn describe(Pending { state, group, topic, messages }: &Pending) -> String {
+    let names = [("group", group), ("topic", topic)].into_iter();
+    let names: Vec<_> = names.filter_map(|(kind, name)| Some(format!("{kind} {}", name.as_ref()?))).collect();
+    format!("{messages} {state}{}{}", if names.is_empty() { "" } else { ": " }, names.join(", "))
+}
+
 /// What a replica group still holds.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DrainStatus {
     /// Its master.
     pub broker: Broker,
+    /// The topic, if the status is about one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic: Option<String>,
     /// When the drain began, in ms since the epoch; `None` if it is not draining.
     pub draining_since: Option<i64>,
     /// The messages that would be stranded without it.
@@ -52,25 +72,20 @@ impl DrainStatus {
         self.pending.iter().map(|pending| pending.messages).sum()
     }
 
-    /// Whether the replica group can be killed.
+    /// Whether the replica group can be killed, or the topic can be deleted there.
     pub fn is_drained(&self) -> bool {
-        self.draining_since.is_some()
-            && self.pending.is_empty()
-            && self.unconsumed_topics.is_empty()
-            && !self.is_changing
-            && self.unconfirmed_layouts.is_empty()
+        self.has_no_pending_messages() && self.unconsumed_topics.is_empty() && self.unconfirmed_layouts.is_empty()
     }
 
-    /// One line for each entry of [`DrainStatus::pending`], such as `12 unread: group billing, topic orders`, and for each
-    /// topic without a group.
+    /// Whether it accepts no more sends, and its groups have consumed all.
+    pub(crate) fn has_no_pending_messages(&self) -> bool {
+        self.draining_since.is_some() && self.pending.is_empty() && !self.is_changing
+    }
+
+    /// One line for each entry of [`DrainStatus::pending`], and for each topic without a group.
     pub fn lines(&self) -> impl Iterator<Item = String> {
         let unconsumed = self.unconsumed_topics.iter().map(|topic| format!("messages without a group: topic {topic}"));
-        let pending = self.pending.iter().map(|Pending { state, group, topic, messages, .. }| {
-            let names = [("group", group), ("topic", topic)].into_iter();
-            let names: Vec<_> = names.filter_map(|(kind, name)| Some(format!("{kind} {}", name.as_ref()?))).collect();
-            format!("{messages} {state}{}{}", if names.is_empty() { "" } else { ": " }, names.join(", "))
-        });
-        pending.chain(unconsumed)
+        self.pending.iter().map(describe).chain(unconsumed)
     }
 }
 
@@ -81,7 +96,7 @@ impl Admin {
     /// Its master is unknown, does not respond or cannot drain.
     pub async fn drain_impact(&self, name: &str) -> Result<Option<DrainImpact>, Error> {
         let master = self.master_of(name).await?;
-        let backlog = self.backlog(&master.address, Part::Subscriptions, None, &[]).await?;
+        let backlog = self.backlog(&master.address, BacklogQuery::of(Part::Subscriptions)).await?;
         if backlog.ok_or_else(|| unsupported(name))?.draining_since.is_some() {
             return Ok(None);
         }
@@ -145,15 +160,20 @@ impl Admin {
         }
     }
 
-    /// Counts what the replica group `name` holds, without the messages for `ignored_groups`.
+    /// Counts what a replica group holds, without the messages for `ignored_groups`.
     ///
     /// # Errors
     /// A master does not respond: its groups may have messages there.
-    pub async fn drain_status(&self, name: &str, ignored_groups: &[&str]) -> Result<DrainStatus, Error> {
+    pub async fn drain_status(&self, scope: DrainScope<'_>, ignored_groups: &[&str]) -> Result<DrainStatus, Error> {
+        let DrainScope { broker: name, topic } = scope;
         let subscriptions = self.all_subscriptions().await?;
         let broker = subscriptions.keys().find(|it| it.name == name).cloned();
         let broker = broker.ok_or_else(|| Error::NotFound(format!("broker {name}")))?;
-        let backlog = self.pending_backlog(&broker, &subscriptions).await?.ok_or_else(|| unsupported(name))?;
+        if let Some(topic) = topic {
+            let config = unless_missing(self.topic_config(&broker.address, topic).await)?;
+            config.ok_or_else(|| Error::NotFound(format!("topic {topic} on {name}")))?;
+        }
+        let backlog = self.pending_backlog(&broker, topic, &subscriptions).await?.ok_or_else(|| unsupported(name))?;
         let is_ignored =
             |pending: &Pending| pending.group.as_deref().is_some_and(|group| ignored_groups.contains(&group));
         let (ignored, pending) = backlog.pending.into_iter().partition(is_ignored);
@@ -165,6 +185,7 @@ impl Admin {
         });
         let unconfirmed: Vec<_> = checks.buffered(MAX_CONCURRENT_REQUESTS).collect().await;
         Ok(DrainStatus {
+            topic: topic.map(str::to_owned),
             draining_since: backlog.draining_since,
             pending,
             ignored,

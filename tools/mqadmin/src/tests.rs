@@ -35,6 +35,11 @@ fn commands_have_javas_options() {
             Some(option @ r#"-s "timestamp" value required"#) if name == "resetOffsetByTime" => {
                 expected.insert(format!("{name} {}", option.trim_end_matches(" required")));
             }
+            // The command can also delete a topic from one broker.
+            Some(r#"-c "clusterName" value required"#) if name == "deleteTopic" => {
+                let options = [r#"-c "clusterName" value"#, r#"-b "brokerName" value"#, &sorted_words("one of -b -c")];
+                expected.extend(options.map(|option| format!("{name} {option}")));
+            }
             Some(option) => drop(expected.insert(format!("{name} {option}"))),
             None => {
                 name = line.split(' ').next().unwrap();

@@ -11,6 +11,7 @@ use config::{BrokerConfig, ListenerConfig, Live, LiveFile, NettyServerConfig};
 use parking_lot::Mutex;
 use remoting::Command;
 use remoting::body::topic::{PERM_WRITE, TopicConfig};
+use remoting::body::topic_move::{FLAG_AWAITS_MOVE, FLAG_MOVED, MOVE_ATTRIBUTE, MoveRole};
 use remoting::header::{ADVERTISED_LISTENERS, REPLICA_GROUP_ADDRESS, REPLICA_GROUP_LISTENERS};
 
 use super::servers::SHORT_TIMEOUT;
@@ -91,9 +92,19 @@ impl NamesrvLink {
         self.extra_addresses().fold(request, |request, (key, value)| request.field(key, value))
     }
 
-    /// A draining broker is in no producer's route.
+    /// A draining broker is in no producer's route, and neither is the source of a move, or its target before it opens.
     pub(super) fn as_routed(&self, mut topic: TopicConfig) -> TopicConfig {
         if self.tables.topics.draining_since().is_some() {
+            topic.perm &= !PERM_WRITE;
+        }
+        let flag = match MoveRole::of(&topic.attributes) {
+            None => return topic,
+            Some(MoveRole::Source(_)) => Some(FLAG_MOVED),
+            Some(MoveRole::Target(target)) => (!target.is_open).then_some(FLAG_AWAITS_MOVE),
+        };
+        topic.attributes.remove(MOVE_ATTRIBUTE);
+        if let Some(flag) = flag {
+            topic.topic_sys_flag |= flag;
             topic.perm &= !PERM_WRITE;
         }
         topic

@@ -23,6 +23,7 @@ use remoting::body::cluster::ClusterInfo;
 use remoting::body::fastjson;
 use remoting::body::route::TopicRouteData;
 use remoting::body::topic::PERM_WRITE;
+use remoting::body::topic_move::MoveRole;
 use remoting::client::Client;
 use remoting::sharding::{LAYOUT_TIMEOUT, LayoutResponse, QueueLayout};
 use remoting::{Command, RequestCode, ResponseCode};
@@ -168,6 +169,8 @@ impl LayoutSync {
         let mut view = self.stored(topic).unwrap_or_default();
         let writable = QueueLayout::of_route(&route);
         view.merge(&writable);
+        let opened = (writable.queues(own) > 0).then(|| self.open_move_target(topic)).flatten();
+        let topic = opened.as_deref().unwrap_or(topic);
         let masters = self.other_masters(&route, &view).await;
         self.set_own_queues(&mut view, topic);
         let request = QueueLayout::request(name, (announce != Announce::No).then_some(&view));
@@ -209,6 +212,21 @@ impl LayoutSync {
         } else {
             Synced::Incomplete
         }
+    }
+
+    /// Opens the target of a move, after a route has shown it as writable. A sender that has this route must not get a
+    /// layout with the source's queues. Returns the changed topic.
+    fn open_move_target(&self, topic: &Topic) -> Option<Arc<Topic>> {
+        let source = &topic.move_target().filter(|target| !target.is_open)?.source;
+        let open = |role: &mut Option<MoveRole>| match role {
+            Some(MoveRole::Target(target)) if target.source == *source => target.is_open = true,
+            _ => {}
+        };
+        // The table repeats a save that has failed.
+        let _ = off_worker(|| self.tables.topics.change_move(&topic.topic_name, open));
+        let opened = self.tables.topics.get(&topic.topic_name);
+        self.link.topics_changed(opened.as_slice());
+        opened
     }
 
     /// Asks masters, which are given with their names and addresses, at the same time. Returns the responses by name.
@@ -255,6 +273,13 @@ impl LayoutSync {
     /// A read-only broker keeps its place, but gets none.
     pub(crate) fn set_own_queues(&self, layout: &mut QueueLayout, topic: &Topic) {
         let own = &self.tables.identity.name;
+        match topic.move_role() {
+            // The source gives its place up, so that the keys stay where they are when it deletes the topic.
+            Some(MoveRole::Source(_)) => return layout.set(own, 0),
+            Some(MoveRole::Target(target)) if !target.is_open => return,
+            Some(MoveRole::Target(target)) => layout.set(&target.source, 0),
+            None => {}
+        }
         if layout.queues(own) > 0 || topic.perm & self.tables.config.load().broker_permission & PERM_WRITE != 0 {
             match self.tables.topics.draining_since() {
                 Some(_) => layout.set_drained(own, topic.write_queue_nums),

@@ -80,6 +80,10 @@ impl Popper {
         popped.counts = ordered.then(String::new);
         let subscription = &fetch.subscription;
         let topic = self.topic(subscription.topic())?;
+        if max_messages > 0 && self.is_held_back(&topic, subscription.group(), ordered) {
+            // The group still gets its first position. Its release wakes the pops that wait.
+            return Ok(Popped { left: SmallVec::new(), ..self.scan(config, fetch, 0)? });
+        }
         let random = random_queue(ScanOptions::RANDOM_RANGE).unwrap_or_default();
         let priority_factor = self.priority_factor(&topic, subscription.group());
         let order = ScanOrder::new(config, ScanOptions { random, ordered, priority_factor });
@@ -113,6 +117,12 @@ impl Popper {
             Some(failure) if scan.popped.is_empty() => Err(failure),
             _ => Ok(scan.popped),
         }
+    }
+
+    /// See [`Topic::holds_back`].
+    #[inline]
+    pub(super) fn is_held_back(&self, topic: &Topic, group: &str, is_ordered: bool) -> bool {
+        topic.move_role().is_some() && topic.holds_back(group, self.tables.groups.get(group).as_deref(), || is_ordered)
     }
 
     /// Whether a group has so many messages of a queue in flight that it gets no more (`popInflightMessageThreshold`).

@@ -25,7 +25,7 @@ use super::revive_log::{LOG_END, OWNER, REVIVE_GROUP};
 use super::{Popper, TopicKind, origin};
 use crate::base::message::properties::Known;
 use crate::base::names;
-use crate::base::queue_search::{log_offset, replayed_record};
+use crate::base::queue_search::replayed_record;
 use crate::consume::offset_reuse;
 use crate::metadata::tables::Tables;
 use crate::metadata::tables::offsets::{Offsets, SnapshotSource};
@@ -311,7 +311,7 @@ pub(super) fn queues(store: &Store, revive_topics: &[&str]) -> impl Iterator<Ite
 /// The queue offsets of the last records of a queue with their offsets in the commit log, newest first.
 fn newest(queue: &Queue) -> impl Iterator<Item = (i64, u64)> {
     let offsets = (queue.local_min_offset()..queue.max_offset()).rev().take(MAX_RECORDS);
-    offsets.filter_map(|offset| Some((offset, log_offset(queue, offset)?)))
+    offsets.filter_map(|offset| Some((offset, queue.log_offset(offset)?)))
 }
 
 /// The offset of the commit log from which on the saved offsets may lack records.

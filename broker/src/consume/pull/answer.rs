@@ -112,6 +112,11 @@ impl Puller {
             Ok(checked) => checked,
             Err(rejection) => return self.reject_or_ask(cx, &config, header, &pull.request, rejection),
         };
+        if checked.topic.move_role().is_some()
+            && let Some(outcome) = self.hold_back(&config, &pull.request, &checked)
+        {
+            return outcome;
+        }
         if let Some(outcome) = self.serve_shared_queues(cx, &config, &mut pull, &checked, shared_groups) {
             return outcome;
         }

@@ -14,6 +14,7 @@ pub(crate) mod cold_limits;
 mod confirmed;
 mod download;
 mod first_pull;
+mod held_back;
 mod logical;
 mod page;
 mod read;
@@ -30,7 +31,7 @@ use std::sync::atomic::AtomicBool;
 use store::Store;
 use tokio::sync::Semaphore;
 
-use crate::access::clients::Consumers;
+use crate::access::clients::{Clients, Consumers, QueueLocks};
 use crate::access::filter::ConsumerFilters;
 use crate::cluster::inherited_tail::InheritedTail;
 use crate::cluster::namesrv_link::other_masters::OtherMasters;
@@ -59,6 +60,7 @@ pub struct Puller {
     /// The masters of other groups, for static topics.
     other_masters: Arc<OtherMasters>,
     pub(super) consumers: Arc<Consumers>,
+    locks: Arc<QueueLocks>,
     pub(super) filters: Arc<ConsumerFilters>,
     cold: Arc<ColdControl>,
     long_polling: LongPolling<Waiter>,
@@ -80,7 +82,7 @@ impl Puller {
         tables: Arc<Tables>,
         store: Arc<Store>,
         other_masters: Arc<OtherMasters>,
-        consumers: Arc<Consumers>,
+        clients: &Clients,
         filters: Arc<ConsumerFilters>,
         cold: Arc<ColdControl>,
         inherited: Arc<InheritedTail>,
@@ -91,7 +93,8 @@ impl Puller {
             tables,
             store,
             other_masters,
-            consumers,
+            consumers: clients.consumers.clone(),
+            locks: clients.locks.clone(),
             filters,
             cold,
             long_polling: LongPolling::new(),

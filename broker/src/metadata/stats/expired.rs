@@ -44,13 +44,13 @@ impl ExpiredMessages {
 
     fn count(&self, group: &str, queue: &Queue, offset: i64, skipped_at: Option<Instant>) {
         let start = queue.reported_min_offset();
-        if !(0..start).contains(&offset) || names::is_system_group(group) || is_lmq(queue.topic()) {
+        if offset < 0 || queue.expired_from(offset) == 0 || names::is_system_group(group) || is_lmq(queue.topic()) {
             return;
         }
         let mut losses = self.0.lock();
         let loss = losses.entry((queue.topic().to_owned(), public_name(group).to_owned())).or_default();
         let counted = loss.counted.insert(queue.id(), start).filter(|counted| *counted <= start);
-        loss.messages += start.abs_diff(counted.unwrap_or(0).max(offset));
+        loss.messages += start.abs_diff(counted.unwrap_or(0).max(offset).max(queue.purged_offset()).min(start));
         loss.skipped_at = skipped_at.or(loss.skipped_at);
     }
 

@@ -17,6 +17,8 @@ pub(crate) struct DeletionLog {
     /// The names that the master is about to delete. Locked before `changed_keys`.
     pub(crate) intent: Mutex<Option<Targets>>,
     pub(crate) changed_keys: ChangedKeys,
+    /// The topics whose purge has changed.
+    pub(crate) purged_topics: ChangedKeys,
 }
 
 impl DeletionLog {

@@ -8,6 +8,7 @@
 mod create;
 mod drain;
 mod initial;
+mod moves;
 mod pull_cache;
 mod queue_layouts;
 mod replicated;
@@ -28,6 +29,7 @@ use config::store_layout;
 use config::{BrokerConfig, Live, MessageStoreConfig};
 use parking_lot::Mutex;
 use remoting::body::topic::{DataVersion, TopicConfig, TopicConfigTable};
+use remoting::body::topic_move::MoveRole;
 use store::json_file::Patch;
 use store::lmq::is_lmq;
 use store::{AppendError, Queue, Store, StoreError};
@@ -44,6 +46,7 @@ use crate::metadata::tables::replicated::{Replicated, ReplicatedTable, Writer};
 use crate::metadata::tables::saved_table::{Change, SavedTable, encode, log_failure, to_text};
 
 pub(crate) use create::CreateError;
+pub(crate) use drain::Drain;
 pub(crate) use pull_cache::{GroupPulls, PullCache};
 pub(crate) use queue_layouts::QueueLayouts;
 pub(crate) use remoting::body::topic::{PERM_INHERIT, PERM_READ, PERM_WRITE};
@@ -73,12 +76,15 @@ pub struct Topic {
     pub(crate) send_cache: SendCache,
     /// Cached data for pulls.
     pub(crate) pull_cache: PullCache,
+    /// What the attributes say about a move.
+    move_role: Option<Box<MoveRole>>,
 }
 
 impl Topic {
     fn new(config: TopicConfig, stats: Arc<TopicStats>, system: &SystemTopics) -> Topic {
         let (send_cache, made) = (SendCache::new(&config, system), Change::default());
-        Topic { send_cache, config, made, stats, usage: Arc::default(), pull_cache: PullCache::default() }
+        let move_role = MoveRole::of(&config.attributes).map(Box::new);
+        Topic { send_cache, config, made, stats, usage: Arc::default(), pull_cache: PullCache::default(), move_role }
     }
 
     /// A topic of the table. It keeps the statistics of the one that it replaces.

@@ -219,21 +219,22 @@ impl Forwarder {
     }
 }
 
-/// Whether a record is a message of a deleted topic, waits for delivery to one, or traces one of its messages. No search
-/// shows such a record, because a new topic with that name may have other readers.
-pub(crate) fn belongs_to_deleted_topic(store: &Store, record: &RecordView<'_>) -> bool {
+/// Whether a record is a deleted or purged message, waits for delivery as one, or traces one. No search shows such a
+/// record, because a new topic with that name may have other readers.
+pub(crate) fn is_deleted_message(store: &Store, record: &RecordView<'_>) -> bool {
     let traced = record.properties().get(TRACED_TOPIC).filter(|_| record.topic() == names::TRACE_TOPIC);
-    let is_deleted = |topic| store.deletions().topic_deleted_after(topic, record.phys_offset().cast_unsigned());
+    let is_deleted = |topic| store.deletions().topic_emptied_after(topic, record.phys_offset().cast_unsigned());
     is_deleted(record.topic()) || traced.is_some_and(is_deleted) || destination_was_deleted(store, record)
 }
 
-/// Whether the record is a scheduled or half message for a topic, or a retry for a group, that was deleted after the
-/// record was stored.
+/// Whether the record must not be delivered: it is purged, or it is a scheduled or half message for a topic, or a retry
+/// for a group, that was deleted after the record was stored.
 pub(crate) fn destination_was_deleted(store: &Store, record: &RecordView<'_>) -> bool {
-    let Some(topic) = final_destination(record) else { return false };
     let (deletions, offset) = (store.deletions(), record.phys_offset() as u64);
+    let Some(topic) = final_destination(record) else { return deletions.is_purged(record.topic(), record) };
     deletions.topic_deleted_after(topic, offset)
         || topic.strip_prefix(names::RETRY_PREFIX).is_some_and(|group| deletions.group_deleted_after(group, offset))
+        || deletions.is_purged(topic, record)
 }
 
 /// The topic for which a scheduled or half message waits; `None` for other records.

@@ -12,7 +12,7 @@ mod retry_topics;
 
 pub use local::copy_of;
 pub(crate) use local::{Destination, Forwarded, Forwarder, NoDestination, append, existing_queue};
-pub(crate) use local::{belongs_to_deleted_topic, destination_was_deleted, final_destination};
+pub(crate) use local::{destination_was_deleted, final_destination, is_deleted_message};
 pub(crate) use recovery::{JavaPosition, MAX_SCAN_BYTES, TIME_MARGIN, file_before, is_copy_of};
 pub(crate) use remote::BROKER_PRODUCER_GROUP_PREFIX;
 pub(crate) use remote::EscapeBridge;

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use config::BrokerConfig;
 use remoting::ResponseCode;
 use remoting::body::backlog::TOOLS_PRODUCER_GROUP;
-use store::record::Properties;
+use remoting::body::topic_move::MOVED_REMARK;
+use store::record::{Properties, batch};
 
 use super::targets::Targets;
 use super::{Request, Sender};
@@ -15,7 +16,7 @@ use crate::base::message::refusal::{FAQ, Refusal};
 use crate::base::names;
 use crate::metadata::stats::now_millis;
 use crate::metadata::tables::static_topics::WriteQueue;
-use crate::metadata::tables::topics::{CreateError, PERM_READ, PERM_WRITE, Topic, perm_text};
+use crate::metadata::tables::topics::{CreateError, Drain, PERM_READ, PERM_WRITE, Topic, perm_text};
 
 /// The queue for a checked message.
 #[derive(Clone, Copy)]
@@ -89,7 +90,7 @@ impl Sender {
         if config.broker_permission & PERM_WRITE == 0 && topics.is_ordered(name) {
             return Err(sending_forbidden(config));
         }
-        self.check_not_draining(request)?;
+        self.check_drain(request)?;
         let topic = match topics.get(name).filter(|topic| topic.send_cache.sendable) {
             Some(topic) => topic,
             None => self.check_and_create_topic(request)?,
@@ -99,29 +100,31 @@ impl Sender {
             .check_logged()
             .map_err(|error| crate::base::message::append_error::refusal(&error, &self.tables.store_config.load()))?;
         // Saving the topic may have taken long.
-        self.check_not_draining(request)?;
+        let drain = self.check_drain(request)?;
         // No other send may find the entry of one that a drain admits.
-        Ok(self.keep(targets, topic, if topics.draining_since().is_some() { u64::MAX } else { generation }))
+        Ok(self.keep(targets, topic, if drain.is_some() { u64::MAX } else { generation }))
     }
 
-    /// Clients repeat a rejected send on another broker. Dead letters can be redriven only on their own.
-    fn check_not_draining(&self, Request { fields, .. }: &Request<'_>) -> Result<(), Refusal> {
-        let is_redrive = fields.topic.starts_with(names::RETRY_PREFIX) && fields.producer_group == TOOLS_PRODUCER_GROUP;
-        if is_redrive || self.tables.topics.draining_since().is_none() {
-            return Ok(());
+    /// Returns the drain that admits a send, if there is one. Clients repeat a rejected send on another broker. Dead letters
+    /// can be redriven only on their own.
+    fn check_drain(&self, request: &Request<'_>) -> Result<Option<Drain>, Refusal> {
+        let fields = request.fields;
+        let Some(drain) = self.tables.topics.drain_of(Some(&fields.topic)) else { return Ok(None) };
+        let is_tool = fields.producer_group == TOOLS_PRODUCER_GROUP;
+        // The gRPC service names the topic as its own default topic, which no client does.
+        let is_routed_by_server = is_tool || fields.default_topic == fields.topic;
+        // Message groups and lite topics have moved already. The rejection makes their senders follow at once. In a move,
+        // a client that selects its queues itself keeps its order until it has the new route.
+        let must_follow = || (is_routed_by_server || !drain.is_move) && has_sharding_key(request);
+        let is_redrive = is_tool && fields.topic.starts_with(names::RETRY_PREFIX);
+        if is_redrive || drain.time_since_grace().is_none() && !must_follow() {
+            return Ok(Some(drain));
         }
-        if self.tables.topics.time_since_drain_grace().is_none() {
-            // Message groups and lite topics have moved already. The rejection makes their senders follow at once.
-            let mut bytes = Vec::new();
-            fields.properties.into_iter().for_each(|text| text.write_to(&mut bytes));
-            if [Known::ShardingKey, Known::LiteTopic]
-                .iter()
-                .all(|key| Properties::new(&bytes).get(key.name()).is_none())
-            {
-                return Ok(());
-            }
-        }
-        let remark = format!("the broker {} is draining and accepts no new messages", self.tables.identity.name);
+        let broker = &self.tables.identity.name;
+        let remark = match drain.is_move {
+            true => format!("{MOVED_REMARK} the topic {} has moved from {broker} to another broker", fields.topic),
+            false => format!("the broker {broker} is draining and accepts no new messages"),
+        };
         Err(Refusal::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark))
     }
 
@@ -187,6 +190,16 @@ impl Sender {
             )),
         }
     }
+}
+
+/// Whether a message, or the first one of a batch, has a message group or a lite topic.
+fn has_sharding_key(request: &Request<'_>) -> bool {
+    let mut outer = Vec::new();
+    request.fields.properties.into_iter().for_each(|text| text.write_to(&mut outer));
+    let inner = request.fields.batch.then(|| batch::first(request.body)).flatten();
+    let all = [&outer[..], inner.map_or(&[], |inner| inner.properties)].map(Properties::new);
+    all.iter()
+        .any(|properties| [Known::ShardingKey, Known::LiteTopic].iter().any(|key| properties.get(key.name()).is_some()))
 }
 
 /// A random queue of the topic.

@@ -9,11 +9,11 @@ use crate::metadata::stats::RejectionReason;
 impl Sender {
     #[cold]
     pub(super) fn count_refusal(&self, topic: &str, refusal: &Refusal) {
-        self.tables.topics.count_rejected_send(topic, self.reason_of(refusal));
+        self.tables.topics.count_rejected_send(topic, self.reason_of(topic, refusal));
     }
 
     /// Java's codes are ambiguous, so the broker's state decides between the causes of a server's error.
-    fn reason_of(&self, refusal: &Refusal) -> RejectionReason {
+    fn reason_of(&self, topic: &str, refusal: &Refusal) -> RejectionReason {
         match refusal.code {
             ResponseCode::NO_PERMISSION => RejectionReason::NoPermission,
             ResponseCode::TOPIC_NOT_EXIST => RejectionReason::UnknownTopic,
@@ -23,7 +23,7 @@ impl Sender {
             ResponseCode::SYSTEM_BUSY => RejectionReason::Busy,
             _ if self.need(true).is_err_and(|lack| lack == *refusal) => RejectionReason::TooFewReplicas,
             _ if self.store.health().disk_full => RejectionReason::DiskFull,
-            ResponseCode::SERVICE_NOT_AVAILABLE if self.tables.topics.draining_since().is_some() => {
+            ResponseCode::SERVICE_NOT_AVAILABLE if self.tables.topics.drain_of(Some(topic)).is_some() => {
                 RejectionReason::WrongBroker
             }
             _ => RejectionReason::Other,

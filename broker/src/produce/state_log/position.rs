@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
 
 use crate::base::names::{SELF_TEST_TOPIC, STATE_QUEUE};
-use crate::base::queue_search::{first_offset_from, log_offset};
+use crate::base::queue_search::first_offset_from;
 use crate::metadata::tables::saved_table::{SavedTable, encode};
 
 #[derive(Serialize, Deserialize)]
@@ -46,7 +46,7 @@ impl PositionFile {
     /// The log offset of the first record that a recovery would replay.
     pub(super) fn first_record(&self) -> Option<u64> {
         let queue = self.store.queue(SELF_TEST_TOPIC, STATE_QUEUE)?;
-        log_offset(&queue, first_offset_from(&queue, self.saved?))
+        queue.log_offset(first_offset_from(&queue, self.saved?))
     }
 
     /// Whether the log lacks records that a recovery must replay.

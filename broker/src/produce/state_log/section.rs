@@ -13,6 +13,7 @@ use super::record::Entries;
 #[serde(rename_all = "camelCase")]
 pub(crate) enum SectionId {
     Deletions,
+    Purges,
     Groups,
     RetryOwners,
     Topics,

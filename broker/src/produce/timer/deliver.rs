@@ -370,7 +370,7 @@ fn uncount(timer: &Timer, records: &[TimerRecord]) {
     }
     let topics: HashMap<_, _> = timer.counts.snapshot().into_keys().map(|topic| (topic_hash(&topic), topic)).collect();
     for (record, topic) in records.iter().filter_map(|record| Some((record, topics.get(&record.topic_hash)?))) {
-        let was_deleted = || timer.store.deletions().topic_deleted_after(topic, record.phys.cast_unsigned());
+        let was_deleted = || timer.store.deletions().topic_emptied_after(topic, record.phys.cast_unsigned());
         timer.counts.add(topic, if record.deletes() { 1 } else { -1 }, was_deleted);
     }
 }

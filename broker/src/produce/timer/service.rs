@@ -131,15 +131,30 @@ impl Timer {
         let topics = self.tables.topics.snapshot();
         let known = self.counts.snapshot();
         let names = topics.iter().map(|topic| topic.topic_name.as_str()).chain(known.keys().map(String::as_str));
-        let deletion = |topic| Some((topic_hash(topic), self.tables.topics.deletion(topic)?));
-        let deletions: HashMap<_, _> = names.clone().filter_map(deletion).collect();
+        let start = |topic| (topic_hash(topic), self.store.deletions().start_of_topic(topic));
+        let starts: HashMap<_, _> = names.clone().map(start).filter(|(_, start)| *start > 0).collect();
         let retained = self.store.retained_start();
         let mut left = self.files.count_matching(found.marks.read_time, found.delivered, |record| {
-            record.phys as u64
-                >= deletions.get(&record.topic_hash).map_or(0, |deletion| deletion.log_offset).max(retained)
+            record.phys as u64 >= starts.get(&record.topic_hash).copied().unwrap_or(0).max(retained)
         });
         let by_topic = names.filter_map(|topic| Some((topic.to_owned(), left.remove(&topic_hash(topic))?))).collect();
         self.counts.correct(&by_topic);
+    }
+
+    /// Corrects the counter of a topic whose messages before an offset of the commit log are purged.
+    pub(crate) fn count_after_purge(&self, topic: &str, log_offset: u64) {
+        let waiting = self.counts.snapshot().get(topic).map_or(0, |count| count.waiting);
+        if waiting == 0 {
+            return;
+        }
+        let mut kept = 0;
+        if self.queue.max_phys() > log_offset.cast_signed() {
+            let hash = topic_hash(topic);
+            let slots = self.slots();
+            let records = slots.records().filter(|it| it.topic_hash == hash && it.phys >= log_offset.cast_signed());
+            kept = records.map(|record| if record.deletes() { -1 } else { 1 }).sum::<i64>().max(0);
+        }
+        self.counts.add(topic, kept - waiting, || false);
     }
 
     /// Starts the threads.

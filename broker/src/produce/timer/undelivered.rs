@@ -12,7 +12,7 @@ use super::deliver::{NewestCopies, is_recalled, real_topic, recall_key};
 use super::property;
 use super::service::Timer;
 use crate::base::names;
-use crate::base::queue_search::{log_offset, stored_by};
+use crate::base::queue_search::stored_by;
 
 impl Timer {
     /// The queue of the timer's topic, and the offset of its first message that is in no slot yet.
@@ -25,7 +25,7 @@ impl Timer {
     pub(super) fn first_to_keep_local(&self) -> Option<u64> {
         let (queue, next) = self.untaken_queue();
         let is_kept = self.delivers() && !self.store.log().disk_full();
-        log_offset(queue, next.max(queue.local_min_offset())).filter(|_| is_kept)
+        queue.log_offset(next.max(queue.local_min_offset())).filter(|_| is_kept)
     }
 
     /// Since when (ms since the epoch) the untaken messages and the first slot are due, each with its number.

@@ -17,7 +17,7 @@ use super::deliver::Run;
 use super::fetch::Fetcher;
 use super::redelivery::{DeliveredMessages, Identity};
 use super::service::{Lead, Timer};
-use crate::base::queue_search::{log_offset, replayed_record};
+use crate::base::queue_search::replayed_record;
 use crate::metadata::stats::now_millis;
 
 /// The number of messages in one turn.
@@ -199,7 +199,7 @@ impl<'t> TimerJob<'t> {
         );
         self.forget_slots_from(floor)?;
         let last_taken = self.progress.queue_offset.max(self.progress.handled) - 1;
-        if let Some(last_taken) = (last_taken >= 0).then(|| log_offset(&self.timer.queue, last_taken)).flatten() {
+        if let Some(last_taken) = (last_taken >= 0).then(|| self.timer.queue.log_offset(last_taken)).flatten() {
             self.progress.setbacks.add(last_taken + 1, self.progress.read_time);
         }
         (self.progress.read_time, self.progress.delivered) = (floor, 0);

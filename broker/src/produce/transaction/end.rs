@@ -104,7 +104,7 @@ impl Ending {
         match wish {
             // The next transaction check discards the half message.
             Wish::Commit if is_deleted => {
-                Some((ResponseCode::TOPIC_NOT_EXIST, Some("the topic of the transaction was deleted".into())))
+                Some((ResponseCode::TOPIC_NOT_EXIST, Some("the topic of the transaction was deleted or purged".into())))
             }
             Wish::RollBack if is_deleted => no_remark(ResponseCode::SUCCESS),
             Wish::Commit => match self.commit(&view, &half) {

@@ -14,7 +14,7 @@ use super::half::original_offset;
 use super::half_states::State;
 use super::{Checker, CheckerParts, op_topic};
 use crate::base::names;
-use crate::base::queue_search::{log_offset, replayed_record};
+use crate::base::queue_search::replayed_record;
 use crate::produce::forward::{JavaPosition, is_copy_of};
 
 /// The newest op records are read even if the check has passed them, because producers may repeat their requests.
@@ -36,7 +36,7 @@ pub(super) fn recover(parts: &CheckerParts, recorded_until: u64) {
     let first_open = half_states.next_open(position, half_queue.max_offset());
     let open = LazyCell::new(|| open_halves(parts, &half_queue, first_open));
     // One that only tiered storage has precedes the whole log.
-    let position_of = |at| if at < half_queue.local_min_offset() { Some(0) } else { log_offset(&half_queue, at) };
+    let position_of = |at| if at < half_queue.local_min_offset() { Some(0) } else { half_queue.log_offset(at) };
     let Some(first_open) = (first_open..half_queue.max_offset()).find_map(position_of) else { return };
     let (from, mut found) = (first_open.max(recorded_until), 0_u64);
     store.scan(from..u64::MAX, |_, record| {
@@ -69,7 +69,7 @@ pub(super) fn recover(parts: &CheckerParts, recorded_until: u64) {
 /// also those of the commits that were in progress.
 pub(super) fn recorded_until(store: &Store) -> Option<u64> {
     let queue = store.queue(names::OP_HALF_TOPIC, 0)?;
-    Some(JavaPosition::LogOffset(log_offset(&queue, queue.max_offset() - 2)?).scan_start(store))
+    Some(JavaPosition::LogOffset(queue.log_offset(queue.max_offset() - 2)?).scan_start(store))
 }
 
 fn read_op_topic(parts: &CheckerParts, half_queue: &Queue) {
@@ -82,7 +82,7 @@ fn read_op_topic(parts: &CheckerParts, half_queue: &Queue) {
         // A corrupt record must not end a half message that was sent after it.
         let is_earlier = |offset: &i64| {
             (half_queue.min_offset()..half_queue.local_min_offset()).contains(offset)
-                || log_offset(half_queue, *offset).is_some_and(|at| at < op.phys_offset() as u64)
+                || half_queue.log_offset(*offset).is_some_and(|at| at < op.phys_offset() as u64)
         };
         op_topic::offsets(&op).filter(is_earlier).for_each(|offset| _ = parts.half_states.restore(offset));
     }

@@ -11,7 +11,7 @@ use store::{DeletionReason, Queue};
 
 use super::BacklogCounter;
 use crate::base::names;
-use crate::base::queue_search::{first_offset_from, log_offset, min_age};
+use crate::base::queue_search::{first_offset_from, min_age};
 use crate::reports::usage::{first_unread_dead_letter, predict_disk_limit, size_of_topic};
 
 /// The report has so many of the largest topics, and the one that grows fastest.
@@ -110,7 +110,7 @@ impl BacklogCounter {
 
     fn is_lagging(&self, queue: &Queue, oldest_unread: i64) -> bool {
         let newest_file = self.store.source().newest_file(self.store.log_range().end);
-        log_offset(queue, oldest_unread).is_some_and(|offset| offset < newest_file)
+        queue.log_offset(oldest_unread).is_some_and(|offset| offset < newest_file)
             || min_age(&self.store, queue, oldest_unread) >= MAX_HEALTHY_LAG
     }
 }

@@ -16,7 +16,7 @@ use super::BacklogCounter;
 use crate::base::message::properties::Known;
 use crate::base::names;
 use crate::consume::pop::{names_of_retry_topics, origin};
-use crate::produce::forward::{belongs_to_deleted_topic, final_destination};
+use crate::produce::forward::{final_destination, is_deleted_message};
 use crate::produce::timer::{RecallHandle, is_recall, property};
 use crate::produce::transaction::Half;
 
@@ -169,7 +169,7 @@ impl<'a> MessageLocator<'a> {
         let store = &self.backlog.store;
         let is_older_than_topic =
             store.deletions().topic_deleted_after(self.topic, record.phys_offset().cast_unsigned());
-        if is_older_than_topic || belongs_to_deleted_topic(store, record) {
+        if is_older_than_topic || is_deleted_message(store, record) {
             return None;
         }
         let destination = final_destination(record).unwrap_or(record.topic());

@@ -4,11 +4,12 @@ mod count;
 mod disk;
 mod list;
 mod locate;
+mod moves;
 mod pending;
 mod retention;
 mod unread;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use remoting::body::backlog::{Blocked, Obstacle, Overdue, Subscription, Undelivered};
@@ -72,6 +73,14 @@ impl BacklogCounter {
             all.extend(topics.iter().map(|(topic, (since, begun))| Subscription::new(group, topic, *since, *begun)));
         }
         all
+    }
+
+    /// Returns the topics of the subscriptions whose groups broadcast.
+    pub(crate) fn broadcast_topics(&self, subscriptions: &[Subscription]) -> BTreeSet<String> {
+        let broadcasts = |it: &&Subscription| {
+            self.tables.groups.is_broadcast(&it.group) || self.lag.broadcasts(&it.group, &it.topic)
+        };
+        subscriptions.iter().filter(broadcasts).map(|it| it.topic.clone()).collect()
     }
 
     /// What the groups of this broker and of `others` do not get, although their lag does not show it.

@@ -59,7 +59,7 @@ impl ConsumerLag {
             id: lag.queue.id(),
             end: unsigned(lag.end),
             consumed: unsigned(lag.consumed),
-            expired: committed.map_or(0, |committed| unsigned(lag.queue.reported_min_offset() - committed)),
+            expired: committed.map_or(0, |committed| lag.queue.expired_from(committed)),
             oldest: lag.oldest.map(unsigned),
             ..counts(lag.total, lag.ready)
         }

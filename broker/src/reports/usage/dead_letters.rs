@@ -37,7 +37,7 @@ impl DeadLetterExpiry {
         let Some(min_offset) = Some(queue.min_offset()).filter(|offset| *offset >= 0) else { return };
         let previous = self.min_offsets.insert((queue.topic().to_owned(), queue.id()), min_offset);
         let Some(previous) = previous.filter(|previous| *previous < min_offset) else { return };
-        let first_lost = first_unread_dead_letter(&self.tables.offsets, queue).max(previous);
+        let first_lost = first_unread_dead_letter(&self.tables.offsets, queue).max(previous).max(queue.purged_offset());
         if first_lost < min_offset && !self.tables.identity.role.is_slave() {
             let count = min_offset.abs_diff(first_lost);
             tracing::warn!(group, count, "retention has deleted dead letters that nobody had read or redriven");

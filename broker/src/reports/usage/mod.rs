@@ -63,6 +63,8 @@ pub(crate) struct UsageCounter {
     early_deletions: EarlyDeletionCheck,
     current: Option<Pass>,
     last: Option<FinishedPass>,
+    /// The time of the newest purge when the last pass began.
+    last_purge_time: i64,
 }
 
 /// One visit of all topics.
@@ -123,6 +125,7 @@ impl UsageCounter {
             early_deletions: EarlyDeletionCheck::new(parts),
             current: None,
             last: None,
+            last_purge_time: 0,
         }
     }
 
@@ -138,6 +141,7 @@ impl UsageCounter {
         self.last.as_ref().is_none_or(|last| {
             let may_change = last.needs_repetition || last.log != self.store.log_range();
             now >= last.next_due && (may_change || now - last.began >= MAX_PASS_INTERVAL)
+                || self.last_purge_time != self.store.deletions().last_purge_time()
         })
     }
 
@@ -177,6 +181,7 @@ impl UsageCounter {
 
     fn begin_pass(&mut self, began: Instant) -> Pass {
         self.early_deletions.begin_pass();
+        self.last_purge_time = self.store.deletions().last_purge_time();
         let with_settled_bytes = |topic: Arc<Topic>| {
             let settled_bytes = topic.usage.settled_bytes();
             (topic, settled_bytes)

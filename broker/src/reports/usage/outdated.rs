@@ -26,13 +26,15 @@ pub(super) struct OutdatedBytes {
     /// The size of the part of that file that is in the sums.
     counted_len: usize,
     topics: HashMap<String, u64>,
+    /// A purge can cover a part of the sums, so they begin again after one.
+    last_purge_time: i64,
 }
 
 impl OutdatedBytes {
     pub(super) fn new(parts: &Parts) -> OutdatedBytes {
         let store = parts.store.clone();
         let config = parts.tables.store_config.clone();
-        OutdatedBytes { store, config, file: 0, counted_len: 0, topics: HashMap::new() }
+        OutdatedBytes { store, config, file: 0, counted_len: 0, topics: HashMap::new(), last_purge_time: 0 }
     }
 
     pub(super) fn of_topic(&self, topic: &str) -> u64 {
@@ -42,7 +44,9 @@ impl OutdatedBytes {
     /// Adds the records that have become outdated. After the deadline, the next call continues.
     pub(super) fn update(&mut self, deadline: Instant) {
         let file = self.store.log_range().start;
-        if file != self.file {
+        let last_purge_time = self.store.deletions().last_purge_time();
+        if file != self.file || last_purge_time != self.last_purge_time {
+            self.last_purge_time = last_purge_time;
             (self.file, self.counted_len, self.topics) = (file, 0, HashMap::new());
         }
         let last_counted = file + self.counted_len.saturating_sub(1) as u64;
@@ -54,7 +58,7 @@ impl OutdatedBytes {
             && record.store_timestamp() < cutoff
         {
             let topic = final_destination(&record).unwrap_or(record.topic());
-            if !self.store.deletions().topic_deleted_after(topic, file + self.counted_len as u64) {
+            if !self.store.deletions().topic_emptied_after(topic, file + self.counted_len as u64) {
                 *self.topics.entry(topic.to_owned()).or_default() += record.size() as u64;
             }
             self.counted_len += record.size();

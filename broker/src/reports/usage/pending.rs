@@ -123,7 +123,7 @@ impl PendingBytes {
         let mut held_bytes = [0; HOLDING_TOPICS.len()];
         self.shares.retain(|topic, shares| {
             let is_gone = |share: &FileShare| {
-                share.last_record < log_start || self.store.deletions().topic_deleted_after(topic, share.last_record)
+                share.last_record < log_start || self.store.deletions().topic_emptied_after(topic, share.last_record)
             };
             shares.drain(..shares.partition_point(is_gone));
             let mut topic_bytes = 0;
@@ -190,7 +190,7 @@ impl PendingBytes {
         let (topic, deletions) = (run[0].0, self.store.deletions());
         let offset_of = |record: &RecordView<'_>| record.phys_offset().cast_unsigned();
         let records =
-            run.iter().map(|(_, record)| record).filter(|it| !deletions.topic_deleted_after(topic, offset_of(it)));
+            run.iter().map(|(_, record)| record).filter(|it| !deletions.topic_emptied_after(topic, offset_of(it)));
         let Some(last_record) = records.clone().next_back().map(offset_of) else { return };
         let bytes = records.map(|record| record.size() as u32).sum::<u32>();
         let has_room =
@@ -206,7 +206,7 @@ impl PendingBytes {
                 at
             });
             let share = &mut shares[at];
-            if deletions.topic_deleted_after(topic, share.last_record) {
+            if deletions.topic_emptied_after(topic, share.last_record) {
                 *share = FileShare::default();
             }
             share.bytes[holder] = share.bytes[holder].saturating_add(bytes);

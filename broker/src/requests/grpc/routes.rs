@@ -134,7 +134,7 @@ impl Routes {
             Some(route) => route,
             None => self.find(name).await?,
         };
-        let topic = self.tables.topics.get(name).filter(|_| !is_lmq(name));
+        let topic = self.tables.topics.get(name).filter(|topic| !is_lmq(name) && !self.is_moving(topic));
         let layout = match topic {
             Some(topic) if !self.tables.identity.role.is_slave() => {
                 let writable = route.brokers.iter().filter(|broker| broker.permission & PERM_WRITE != 0);
@@ -169,6 +169,9 @@ impl Routes {
             return self.elsewhere(name).await;
         };
         self.has_traced_topics.fetch_or(attributes::is_traced(&topic.attributes), Ordering::Relaxed);
+        if self.is_moving(&topic) {
+            return self.of_moving_topic(&topic).await;
+        }
         if let Some((done, deadline)) = self.start_lookup(&topic)
             && Instant::now() < deadline
         {
@@ -198,6 +201,33 @@ impl Routes {
 
     fn has_name_servers(&self) -> bool {
         !self.link.servers.addresses().is_empty()
+    }
+
+    fn is_moving(&self, topic: &Topic) -> bool {
+        topic.move_role().is_some() && self.has_name_servers()
+    }
+
+    /// Returns the name servers' route as it is. A merge with this broker's part could have both brokers of the move as
+    /// writable, or neither.
+    async fn of_moving_topic(&self, topic: &Topic) -> Result<Arc<TopicRoute>, Error> {
+        let name = topic.topic_name.as_str();
+        if self.entries.read().contains_key(name) {
+            self.entries.write().remove(name);
+        }
+        let remote = &self.others.signed;
+        let route = remote.route(name).await?;
+        let is_writable = route.brokers.iter().any(|broker| self.is_own(broker) && broker.permission & PERM_WRITE != 0);
+        let is_outdated = match topic.move_target() {
+            Some(target) => {
+                target.is_open && route.write_queues.iter().any(|it| *route.brokers[it.broker].name == target.source)
+            }
+            None => is_writable,
+        };
+        if is_outdated {
+            remote.invalidate_route(name);
+            return remote.route(name).await;
+        }
+        Ok(route)
     }
 
     /// The route of a topic that this broker does not have.

@@ -19,3 +19,11 @@ pub(crate) fn json<T: Serialize>(body: &T) -> Reply {
 pub(crate) fn bad_body(error: &JsonError) -> Reply {
     Reply::error(ResponseCode::SYSTEM_ERROR, format!("the body cannot be read: {error}"))
 }
+
+/// SUCCESS with a body in plain JSON, which the requests have that only FerroMQ knows.
+pub(crate) fn plain_json<T: Serialize>(body: &T) -> Reply {
+    match serde_json::to_vec(body) {
+        Ok(body) => Reply::ok().body(body),
+        Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()),
+    }
+}

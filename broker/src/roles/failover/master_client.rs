@@ -22,6 +22,7 @@ use remoting::client::{Client, ClientError, ConnectionId};
 use remoting::header::{ExchangeHAInfo, GetAllSubscriptionGroup, GetAllTopicConfig};
 use remoting::{Command, RequestCode, ResponseCode};
 use serde::de::DeserializeOwned;
+use store::deletions::Purge;
 use store::timer::{Marks, Ours};
 use thiserror::Error;
 
@@ -288,6 +289,12 @@ impl MasterClient {
     /// Request modes of the groups (402).
     pub(crate) async fn request_modes(&self, addr: &str) -> Result<MessageRequestModes, SyncError> {
         self.table(addr, RequestCode::GET_ALL_MESSAGE_REQUEST_MODE).await
+    }
+
+    /// The purges that are newer than a time, with their topics. The oldest is first.
+    pub(super) async fn purges(&self, addr: &str, after: i64) -> Result<Vec<(String, Purge)>, SyncError> {
+        let request = Command::request(RequestCode::GET_PURGES).field("after", after);
+        serde_json::from_slice(&self.call(addr, request, TIMEOUT).await?.body).map_err(|_| SyncError::Partial)
     }
 
     /// Numbers of waiting timed messages (61).

@@ -34,6 +34,7 @@ use crate::produce::schedule::Schedule;
 use crate::produce::send::is_batch;
 use crate::produce::state_log::{Source, StateLog};
 use crate::produce::timer::Timer;
+use crate::roles::purge::adopt_purge;
 
 /// How often the timer's checkpoint is copied; also the pause after a failure.
 const TIMER_POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -72,6 +73,8 @@ pub struct MetadataSync {
     pub(super) copying_users: tokio::sync::Mutex<()>,
     /// Whether the last copy failed; only the first failure in a row is a warning.
     failing: AtomicBool,
+    /// Whether the master is known to have no request for purges. Each copy of all tables asks again.
+    lacks_purges: AtomicBool,
     pub(super) deliveries: DeliveryServices,
     pub(super) waiting_offsets: WaitingProgress<PolledOffsets>,
     /// Topics that the master may have deleted.
@@ -109,6 +112,7 @@ impl MetadataSync {
             copying: tokio::sync::Mutex::new(()),
             copying_users: tokio::sync::Mutex::new(()),
             failing: AtomicBool::new(false),
+            lacks_purges: AtomicBool::new(false),
             deliveries,
             waiting_offsets: WaitingProgress::default(),
             to_compare: Mutex::default(),
@@ -229,6 +233,7 @@ impl MetadataSync {
                 self.report(self.apply_progress());
                 let compared = self.compare_queues().await;
                 self.report(compared);
+                self.report(self.copy_purges(&from).await);
                 self.copy_timer_marks().await
             };
             tokio::select! {
@@ -307,6 +312,7 @@ impl MetadataSync {
     /// Copies all tables; false: one of them failed. Without a master there is nothing to copy.
     pub async fn copy_all(&self) -> bool {
         let Some(master) = self.master() else { return true };
+        self.lacks_purges.store(false, Ordering::Relaxed);
         let mut whole = true;
         for result in [
             self.copy_topics().await,
@@ -317,6 +323,7 @@ impl MetadataSync {
             self.copy_request_modes(&master).await,
             self.copy_timer_counts(&master).await,
             self.copy_users(&master).await,
+            self.copy_purges(&master).await,
         ] {
             // An old broker refuses codes that it does not know; these requests are not repeated at once.
             whole &= matches!(result, Ok(()) | Err(SyncError::Refused { .. } | SyncError::Users(_)));
@@ -398,6 +405,27 @@ impl MetadataSync {
                 tracing::error!(topic, %error, "cannot remove the whole compacted log of a deleted topic");
             }
         }
+    }
+
+    /// Copies the master's new purges, as far as this broker has their messages.
+    pub(super) async fn copy_purges(&self, master: &str) -> Result<(), SyncError> {
+        let deletions = self.store.deletions();
+        if !self.ha.is_compared() || self.lacks_purges.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let purges = match self.client.purges(master, deletions.last_purge_time()).await {
+            Err(SyncError::Refused { code, .. }) if code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0 => {
+                self.lacks_purges.store(true, Ordering::Relaxed);
+                return Ok(());
+            }
+            purges => purges?,
+        };
+        program::off_worker(|| {
+            for (topic, purge) in purges.into_iter().take_while(|(_, it)| it.log_offset <= self.store.dispatched()) {
+                adopt_purge(&self.store, self.timer.as_deref(), &topic, Some(purge));
+            }
+            Ok(deletions.save()?)
+        })
     }
 
     async fn copy_groups(&self, master: &str) -> Result<(), SyncError> {

@@ -125,6 +125,9 @@ impl MetadataSync {
             }
             self.compare_next();
         }
+        if activity.is_ferromq {
+            self.report(self.copy_purges(source).await);
+        }
         self.report(self.apply_progress());
         self.continue_check(shadow, source, schedule).await
     }

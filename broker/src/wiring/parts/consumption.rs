@@ -46,7 +46,7 @@ impl Consumption {
             tables.clone(),
             store.clone(),
             other_masters.clone(),
-            clients.consumers.clone(),
+            clients,
             filters.clone(),
             cold.clone(),
             inherited.unwrap_or_default(),

@@ -22,6 +22,7 @@ use crate::roles::failover::sections::delay_offsets::DelayOffsetsSection;
 use crate::roles::failover::sections::deletions::DeletionsSection;
 use crate::roles::failover::sections::locks::LocksSection;
 use crate::roles::failover::sections::offsets::OffsetsSection;
+use crate::roles::failover::sections::purges::PurgesSection;
 use crate::roles::failover::sections::queue_ends::QueueEndsSection;
 use crate::roles::failover::sections::settings::{SettingsSection, TopicsSection};
 use crate::roles::failover::sections::timer::TimerSection;
@@ -66,6 +67,7 @@ pub(super) fn replicate_locks(dir: &Path, clients: &Clients, state_log: &Arc<Sta
 pub(super) fn register_sections(parts: &Parts) {
     let Some(state_log) = parts.state_log.as_ref() else { return };
     state_log.register(SectionId::Deletions, Arc::new(DeletionsSection::new(parts.deleter())));
+    state_log.register(SectionId::Purges, Arc::new(PurgesSection::new(parts.purger())));
     state_log.register(SectionId::Groups, Arc::new(SettingsSection::new(parts.tables.groups.clone())));
     state_log
         .register(SectionId::RetryOwners, Arc::new(SettingsSection::new(parts.tables.topics.retry_owners.clone())));

@@ -5,6 +5,7 @@ mod new_groups;
 mod outages;
 mod ownership;
 mod providers;
+mod purges;
 mod reads;
 mod remedies;
 mod replicas;

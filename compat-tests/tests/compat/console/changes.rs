@@ -203,6 +203,21 @@ fn the_first_message_outdates_the_preview_for_deleting_an_empty_topic() {
 }
 
 #[test]
+fn the_first_unread_message_outdates_the_preview_of_a_purge() {
+    let brokers = UnequalBrokers::start(Cluster::builder());
+    let preview = brokers.submit("/topic?name=orders", "/topic/purge", &[]);
+    let client = brokers.cluster.client(0);
+    block_on(client.create_group("billing"));
+    block_on(client.commit_offset("billing", "orders", 0, 0));
+    block_on(client.send("orders", 0, "", "unread"));
+    let renewed = brokers.confirm(preview.assert(200, "Messages 16"), "/topic/purge");
+    assert_eq!(brokers.messages(), 17);
+    renewed.assert(200, NEW_PREVIEW).assert(200, "1 unread: group billing");
+    brokers.confirm(&renewed, "/topic/purge").assert(200, "Purged 17 messages");
+    assert_eq!(block_on(client.min_offset("orders", 0)), 1);
+}
+
+#[test]
 fn a_repeated_submission_acts_once() {
     let brokers = UnequalBrokers::start(Cluster::builder());
     let client = Client::new(&brokers.console.url);

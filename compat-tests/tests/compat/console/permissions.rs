@@ -136,6 +136,7 @@ fn a_team_with_one_prefix_takes_every_action_on_its_own_topics_and_groups() {
             &[("position", "time"), ("time", "now-10m")],
         ),
         ("/group?name=billing-new", "/group/delete", &[]),
+        ("/topic?name=orders-new", "/topic/purge", &[]),
         ("/topic?name=orders-new", "/topic/delete", &[]),
     ];
     for (page, action, fields) in actions {

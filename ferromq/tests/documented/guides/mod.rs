@@ -32,6 +32,8 @@ const CLUSTER_GUIDES: [&str; 7] = [
     "upgrade.md",
     "production-checklist.md",
 ];
+/// Each begins with two replica groups, and creates a topic.
+const TOPIC_GUIDES: [(&str, &str); 2] = [("purge.md", "clicks"), ("move-topic.md", "shipments")];
 /// Each begins with no server.
 const SINGLE_SERVER_GUIDES: [&str; 2] = ["install.md", "lite-topics.md"];
 const TUTORIAL: &str = "tutorial.md";
@@ -74,7 +76,8 @@ fn follow_block(network: &mut Network, page: &str, block: &Block) {
 
 fn run(network: &mut Network, machine: usize, page: &str, block: &Block) {
     if let Some(script) = &block.preparation {
-        assert_eq!(network.run(machine, script).0, Some(0), "{page}:{}: {script}", block.line);
+        let (code, printed) = network.run(machine, script);
+        assert_eq!(code, Some(0), "{page}:{}: {script}\n{printed}", block.line);
     }
     let start = Instant::now();
     loop {
@@ -108,10 +111,26 @@ fn install_sdk(language: &str, directory: &str) -> PathBuf {
     sdk
 }
 
+/// Follows the guides about topics too, while the cluster has its second replica group.
+fn follow_changes(network: &mut Network, page: &str) {
+    let text = page::read(page);
+    let (with_new_broker, retirement) = text.split_at(text.find("## Retire a broker").unwrap());
+    follow_text(network, page, with_new_broker);
+    for (guide, topic) in TOPIC_GUIDES {
+        follow(network, guide);
+        network.run_ok(1, &format!("mqadmin deleteTopic -c DefaultCluster -t {topic}"));
+    }
+    follow_text(network, page, retirement);
+}
+
 #[test]
 fn the_guides_lead_to_a_production_cluster() {
     let mut network = Network::new();
     for page in CLUSTER_GUIDES {
+        if page == "changes.md" {
+            follow_changes(&mut network, page);
+            continue;
+        }
         follow(&mut network, page);
         if page == "secure-cluster.md" {
             bug_report::assert_has_no_secret(&mut network);
@@ -234,6 +253,7 @@ fn every_other_block_says_why_it_is_not_run() {
     let others = [
         &CLUSTER_GUIDES[..],
         &SINGLE_SERVER_GUIDES,
+        &TOPIC_GUIDES.map(|(guide, _)| guide),
         &[TUTORIAL, TIER_GUIDE, SHADOW_GUIDE, STANDBY_GUIDE, TEAMS_GUIDE, RUNBOOKS],
     ]
     .concat();

@@ -116,11 +116,17 @@ impl Database {
         if let log_start @ 1.. = self.log_start.load(Ordering::Relaxed) {
             queue.correct_min(log_start)?;
         }
+        queue.apply_purge();
         if residents.queues.len() >= residents.evict_at {
             self.evict_from(&mut residents);
         }
         residents.queues.insert(queue.topic.clone(), queue.clone());
         Ok(Some(queue))
+    }
+
+    /// Returns the resident queues whose names begin with a prefix.
+    pub(super) fn resident_queues(&self, prefix: &str) -> Vec<Arc<Queue>> {
+        self.residents.lock().queues.values().filter(|queue| queue.topic().starts_with(prefix)).cloned().collect()
     }
 
     /// Frees the queues that need not be resident. Returns the number of those that never had an entry.

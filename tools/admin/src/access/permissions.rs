@@ -17,6 +17,8 @@ pub enum Operation<'a> {
     ChangeTopic(&'a str),
     /// Deletes this topic.
     DeleteTopic(&'a str),
+    /// Purges this topic.
+    PurgeTopic(&'a str),
     /// Lets a broker delete the route of this topic.
     DeleteRoute(&'a str),
     /// Sends a message to this topic.
@@ -85,6 +87,7 @@ impl Operation<'_> {
             Self::CreateTopic => request(RequestCode::UPDATE_AND_CREATE_TOPIC, None, None),
             Self::ChangeTopic(topic) => request(RequestCode::UPDATE_AND_CREATE_TOPIC, Some(topic), None),
             Self::DeleteTopic(topic) => request(RequestCode::DELETE_TOPIC_IN_BROKER, Some(topic), None),
+            Self::PurgeTopic(topic) => request(RequestCode::PURGE_TOPIC, Some(topic), None),
             Self::DeleteRoute(topic) => request(RequestCode::DELETE_TOPIC_ROUTE, Some(topic), None),
             Self::Send(topic) => request(RequestCode::SEND_MESSAGE_V2, Some(topic), None),
             Self::CancelScheduled(topic) => request(RequestCode::CANCEL_SCHEDULED_MESSAGE, Some(topic), None),

@@ -43,6 +43,7 @@ pub(super) fn findings(audit: &Audit, snapshot: &Snapshot, thresholds: &Threshol
     findings.extend(audit.routes.unreachable_groups.iter().map(|(group, error)| unreachable_group(group, error)));
     findings.extend(audit.routes.shared_names.iter().map(|(name, clusters)| shared_name(name, clusters)));
     findings.extend(audit.drains.iter().map(draining));
+    findings.extend(audit.moves.iter().flat_map(|it| super::topic_move::findings(it, snapshot)));
     findings.extend(audit.conflicts.iter().map(|conflict| {
         Finding::new(Cause::DuplicateBroker, Severity::Critical, Subject::Cluster, conflict).advice(
             "Both brokers accept messages into different stores. Stop one of them, and give it another brokerName. \

@@ -74,7 +74,7 @@ impl Admin {
     }
 
     /// Producers get to a topic last, when all that its consumers need is there.
-    async fn execute_on(&self, broker: &Broker, changes: &[Change], plan: &Plan) -> Result<(), Error> {
+    pub(super) async fn execute_on(&self, broker: &Broker, changes: &[Change], plan: &Plan) -> Result<(), Error> {
         let of = |kinds: &[Kind]| -> Vec<Change> {
             changes.iter().filter(|it| kinds.contains(&it.record.kind)).cloned().collect()
         };

@@ -35,6 +35,10 @@ impl Patch {
         Patch { settings, ..Patch::default() }.change_attributes(&changes)
     }
 
+    pub(super) fn of_settings(settings: Settings) -> Patch {
+        Patch { settings, ..Patch::default() }
+    }
+
     /// All settings of the rule of an ACL.
     pub fn of_rule(entry: &PolicyEntry) -> Patch {
         Patch { settings: Kind::Acl.settings(&rule(entry)), ..Patch::default() }
@@ -348,11 +352,13 @@ impl Admin {
                 changes.extend(change.map(|change| Change { origin: Some(entry.origin()), ..change }));
             }
         }
+        let notes_of_moves = self.spare_moves(&masters, &mut changes).await?;
         let (removals, hazards_of_removals) = self.plan_removals(&pruner, &masters).await?;
         let first_offsets = self.plan_first_offsets(&mut masters, visibility, &mut changes).await?;
         changes.sort_by(|left, right| (&left.broker, &left.record).cmp(&(&right.broker, &right.record)));
         let mut plan = Plan { first_offsets, removals, ..Plan::new(changes, file.entries.len()) };
         plan.hazards.extend(file.hazards(&masters, visibility, &plan).into_iter().chain(hazards_of_removals));
+        plan.hazards.extend(notes_of_moves);
         let existing = masters.iter().flat_map(|(_, metadata)| metadata.keys()).collect();
         self.add_attribute_hazards(&mut plan).await;
         self.add_hazards(&mut plan, &existing).await;

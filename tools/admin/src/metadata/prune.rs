@@ -200,7 +200,7 @@ impl Admin {
         let mut by_broker = BTreeMap::<_, Vec<_>>::new();
         removals.iter().for_each(|removal| by_broker.entry(&removal.broker).or_default().push(&removal.record));
         for (broker, records) in by_broker {
-            let backlog = self.pending_backlog(broker, &subscriptions).await?;
+            let backlog = self.pending_backlog(broker, None, &subscriptions).await?;
             let Some(backlog) = backlog else {
                 return Err(Error::Failed(format!(
                     "{broker} cannot count unread messages, so it keeps its topics and groups"

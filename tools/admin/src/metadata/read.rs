@@ -46,10 +46,8 @@ impl Admin {
     /// The topics of applications. Static ones are left out, because their settings alone do not define them.
     pub(crate) async fn topic_records(&self, broker: &Broker) -> Result<Metadata, Error> {
         let table = self.read_whole::<TopicConfigAndMapping>(broker.reachable_address()?).await?;
-        let own = [&broker.name, &broker.cluster, &format!("{}{}", broker.cluster, system_names::REPLY_SUFFIX)];
         let is_left_out = |name: &String| {
-            let is_static = table.topic_queue_mapping_detail_map.contains_key(name);
-            is_system_topic(name) || is_group_topic(name) || own.contains(&name) || is_static
+            !is_application_topic(broker, name) || table.topic_queue_mapping_detail_map.contains_key(name)
         };
         let topics = table.topic_config_table.iter().filter(|(name, _)| !is_left_out(name));
         Ok(topics.map(|(name, config)| (Record::new(Kind::Topic, name), Kind::Topic.settings(config))).collect())
@@ -102,7 +100,7 @@ impl Admin {
         Ok(group_records_of(self.read_whole::<SubscriptionGroupTable>(address).await?))
     }
 
-    async fn mode_records(&self, address: &str) -> Result<Metadata, Error> {
+    pub(super) async fn mode_records(&self, address: &str) -> Result<Metadata, Error> {
         let request = Command::request(RequestCode::GET_ALL_MESSAGE_REQUEST_MODE);
         match self.call_json(address, request).await {
             Err(error) if error.is_unsupported() => Ok(Metadata::new()),
@@ -176,6 +174,16 @@ impl Admin {
         };
         Ok(table.offset_table.into_iter().filter_map(entry).collect())
     }
+}
+
+/// Whether a topic of a broker is neither one of the system's nor one of a group's.
+pub(crate) fn is_application_topic(broker: &Broker, topic: &str) -> bool {
+    let is_reply_topic = topic.strip_suffix(system_names::REPLY_SUFFIX) == Some(&broker.cluster);
+    !(is_system_topic(topic)
+        || is_group_topic(topic)
+        || topic == broker.name
+        || topic == broker.cluster
+        || is_reply_topic)
 }
 
 /// Groups and bans.

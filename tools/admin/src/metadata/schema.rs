@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use remoting::attributes::{self, Attribute};
 use remoting::body::subscription_group::SubscriptionGroupConfig;
 use remoting::body::topic::{PERM_READ, PERM_WRITE, TopicConfig};
+use remoting::body::topic_move::MOVE_ATTRIBUTE;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -199,7 +200,10 @@ impl Kind {
 
     /// The settings in the JSON of a request or a response.
     pub(super) fn settings(self, body: &impl Serialize) -> Settings {
-        let Ok(Value::Object(fields)) = serde_json::to_value(body) else { return Settings::default() };
+        let Ok(Value::Object(mut fields)) = serde_json::to_value(body) else { return Settings::default() };
+        if let Some(Value::Object(attributes)) = fields.get_mut(ATTRIBUTES) {
+            attributes.remove(MOVE_ATTRIBUTE);
+        }
         let is_setting =
             |(name, value): &(String, Value)| !value.is_null() && self.fields().iter().any(|it| it.0 == name);
         Settings(fields.into_iter().filter(is_setting).collect())

@@ -18,6 +18,7 @@ mod plain_acl;
 mod produce;
 mod production;
 mod prune;
+mod purge;
 mod revocation;
 mod skip;
 mod stream_jobs;
@@ -25,6 +26,7 @@ mod targets;
 mod teams;
 mod time_zones;
 mod topic_bytes;
+mod topic_move;
 mod trace_rights;
 
 use remoting::RequestCode;

@@ -4,6 +4,7 @@ mod create;
 mod delete;
 mod detail;
 mod produce;
+mod purge;
 mod settings;
 
 use std::collections::{BTreeMap, HashMap};
@@ -27,6 +28,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route::page("/topics/create", |request| Box::pin(create::form(request))),
     Route::destructive("/topics/create", |it| Box::pin(create::preview(it)), |it| Box::pin(create::apply(it))),
     Route::destructive("/topic/edit", |it| Box::pin(settings::preview(it)), |it| Box::pin(settings::apply(it))),
+    Route::destructive("/topic/purge", |it| Box::pin(purge::preview(it)), |it| Box::pin(purge::apply(it))),
     Route::destructive("/topic/delete", |it| Box::pin(delete::preview(it)), |it| Box::pin(delete::apply(it))),
     Route::page("/topic/produce", |request| Box::pin(produce::page(request))),
     Route::action("/topic/produce", |request| Box::pin(produce::send(request))),

@@ -151,6 +151,9 @@ impl Popper {
 
     fn has_messages(&self, query: &Query) -> Result<bool, Refusal> {
         let topic = self.topic(query.subscription.topic())?;
+        if self.is_held_back(&topic, query.subscription.group(), query.attempt_id.is_some()) {
+            return Ok(false);
+        }
         let retries = self.retry_topics(&self.tables.config.load(), &topic.topic_name, query.subscription.group());
         let ids =
             if query.queue_id == ALL_QUEUES { 0..topic.read_queue_nums } else { query.queue_id..query.queue_id + 1 };

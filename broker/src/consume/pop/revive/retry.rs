@@ -178,7 +178,8 @@ impl Retry {
     pub(in crate::consume::pop) fn record(&self, place: Place<'_>, offset: i64) -> Result<RecordSlice, Retried> {
         let store = &self.store;
         store.check_restored(place.topic, place.queue_id).map_err(|_| Retried::Later)?;
-        let queue = store.queue(place.topic, place.queue_id).ok_or(Retried::Gone)?;
+        let queue = store.queue(place.topic, place.queue_id).filter(|queue| offset >= queue.purged_offset());
+        let queue = queue.ok_or(Retried::Gone)?;
         store.with_downloads(|| store.queue_record(&queue, offset)).map_err(|error| {
             if error == ReadError::Expired {
                 self.forwarder.count_expired(place.topic, place.group);

@@ -300,6 +300,7 @@ impl Scan<'_> {
         let (topic, group) = (queue.topic(), self.fetch.subscription.group());
         match error {
             ReadError::Compacted => {}
+            ReadError::Expired if offset < queue.purged_offset() => {}
             ReadError::Expired => self.popper.tables.stats.expired.add(topic, group, 1),
             _ => tracing::warn!(%group, topic, queue = queue.id(), offset, %error, "a returned message is skipped"),
         }

@@ -15,19 +15,39 @@ const SINCE: &str = "drain.since";
 /// For so many milliseconds the broker still accepts the sends of producers that have not refreshed their routes.
 const GRACE: &str = "drain.grace";
 
+/// The broker is in no producer's route, with all topics or with one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Drain {
+    /// When it began, in ms since the epoch.
+    pub(crate) since: i64,
+    grace: Duration,
+    /// Whether only one topic moves to another broker.
+    pub(crate) is_move: bool,
+}
+
+impl Drain {
+    /// For how long it has rejected sends; `None` during its grace period.
+    pub(crate) fn time_since_grace(self) -> Option<Duration> {
+        Duration::from_millis(now_millis().abs_diff(self.since)).checked_sub(self.grace)
+    }
+}
+
 impl TopicTable {
-    /// When the drain began, in ms since the epoch; `None` if the broker is not draining.
+    /// When the drain of all topics began, in ms since the epoch; `None` if the broker is not draining.
     pub(crate) fn draining_since(&self) -> Option<i64> {
-        self.topics.read().get(&self.drain_topic)?.attributes.get(SINCE)?.parse().ok()
+        self.drain_of(None).map(|drain| drain.since)
     }
 
-    /// For how long a drain has rejected sends; `None` without a drain, and during its grace period.
-    pub(crate) fn time_since_drain_grace(&self) -> Option<Duration> {
+    /// Returns the move of a topic from this broker, or else the drain of the broker.
+    pub(crate) fn drain_of(&self, topic: Option<&str>) -> Option<Drain> {
         let topics = self.topics.read();
+        if let Some(source) = topic.and_then(|topic| topics.get(topic)?.move_source()) {
+            let grace = Duration::from_millis(source.grace_millis);
+            return Some(Drain { since: source.since, grace, is_move: true });
+        }
         let attributes = &topics.get(&self.drain_topic)?.attributes;
-        let since: i64 = attributes.get(SINCE)?.parse().ok()?;
         let grace = attributes.get(GRACE).and_then(|grace| grace.parse().ok()).unwrap_or(0);
-        now_millis().abs_diff(since).checked_sub(grace).map(Duration::from_millis)
+        Some(Drain { since: attributes.get(SINCE)?.parse().ok()?, grace: Duration::from_millis(grace), is_move: false })
     }
 
     /// Starts a drain unless one runs, or with `None` cancels it. The caller registers all topics.

@@ -19,7 +19,6 @@ use workers::clock::expiry_millis;
 use super::release_command;
 use crate::base::message::properties::Properties;
 use crate::base::names;
-use crate::base::queue_search::log_offset;
 use crate::metadata::tables::Tables;
 use crate::produce::forward::{Destination, Forwarded, Forwarder, copy_of};
 use crate::reports::usage::first_unread_dead_letter;
@@ -99,7 +98,7 @@ impl DeadLetterRelocator {
         reason: DeletionReason,
         copies: &mut UnconfirmedCopies,
     ) -> Result<(), NeededLog> {
-        let is_after_end = |offset| log_offset(queue, offset).is_some_and(|at| at >= end);
+        let is_after_end = |offset| queue.log_offset(offset).is_some_and(|at| at >= end);
         if queue.min_offset() >= queue.max_offset() || is_after_end(queue.min_offset()) {
             return Ok(());
         }

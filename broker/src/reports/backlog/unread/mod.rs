@@ -28,7 +28,6 @@ use self::abandonment::{Abandonment, OffsetState};
 use self::dead_letters::DeadLetterRelocator;
 use crate::access::clients::Consumers;
 use crate::base::names;
-use crate::base::queue_search::log_offset;
 use crate::consume::lite::LiteTopics;
 use crate::consume::pop::Popper;
 use crate::metadata::tables::Tables;
@@ -142,7 +141,7 @@ impl UnreadIndex {
             }
             if offset >= queue.local_min_offset() {
                 let mut offsets = (offset..queue.max_offset()).take(MAX_SKIPPED_ENTRIES);
-                return Some(offsets.find_map(|offset| log_offset(queue, offset)).unwrap_or(0));
+                return Some(offsets.find_map(|offset| queue.log_offset(offset)).unwrap_or(0));
             }
             match self.store.with_downloads(|| self.store.queue_record(queue, offset)) {
                 Ok(record) => return Some(RecordView::parse(&record).map_or(0, |it| it.phys_offset().cast_unsigned())),
@@ -183,7 +182,7 @@ impl Search<'_> {
                 committed.binary_search_by_key(&queue.id(), |(id, _)| *id).ok().map(|at| committed[at].1)
             };
             let queues = index.store.queues_of(topic);
-            let is_overtaken = queues.iter().any(|queue| offset_in(queue).is_some_and(|it| it < queue.min_offset()));
+            let is_overtaken = queues.iter().any(|queue| offset_in(queue).is_some_and(|it| queue.expired_from(it) > 0));
             let state = if is_overtaken { OffsetState::Overtaken } else { OffsetState::Retained };
             // As in the consumer lag, a group that has begun reads a queue without an offset from its first message.
             self.visit_queues(group, topic, state, &queues, |queue| Some(offset_in(queue).unwrap_or(0)));

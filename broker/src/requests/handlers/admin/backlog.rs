@@ -21,6 +21,7 @@ use crate::metadata::tables::queue_limit;
 use crate::reports::backlog::BacklogCounter;
 use crate::reports::usage::early_deletions;
 use crate::requests::handlers::access::{Access, Action, Names};
+use crate::requests::handlers::answers::plain_json;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
@@ -45,6 +46,7 @@ header! {
     pub struct BacklogRequest<'a> {
         "part" part: Cow<'a, str>,
         "consumerGroup" consumer_group: Option<Cow<'a, str>>,
+        "topic" topic: Option<Cow<'a, str>>,
     }
 }
 
@@ -67,8 +69,8 @@ impl Handler for GetBacklog {
 impl GetBacklog {
     fn respond(&self, cx: &Cx<'_>, request: &BacklogRequest<'_>) -> Result<Reply, Reply> {
         let invalid = |remark: &str| Reply::error(ResponseCode::INVALID_PARAMETER, remark.to_owned());
-        let part =
-            Part::from_name(&request.part).ok_or_else(|| invalid("part is not subscriptions, blocked or pending"))?;
+        let part = Part::from_name(&request.part)
+            .ok_or_else(|| invalid("part is not subscriptions, blocked, pending or moves"))?;
         let check_role = || match self.tables.identity.role.is_slave() {
             true => Err(Reply::error(ResponseCode::SERVICE_NOT_AVAILABLE, "only a master knows the backlog")),
             false => Ok(()),
@@ -84,7 +86,9 @@ impl GetBacklog {
         };
         let mut groups =
             request.consumer_group.as_ref().map_or_else(|| self.tables.groups.names(), |name| vec![name.to_string()]);
-        if part == Part::Pending {
+        if part == Part::Moves {
+            groups.clear();
+        } else if part == Part::Pending {
             let allowed = principal.require([get(ResourceKind::Cluster, &self.tables.identity.cluster)]);
             allowed.map_err(|rejection| Reply::error(ResponseCode::NO_PERMISSION, rejection.to_string()))?;
         } else if part == Part::Blocked || !may_get(ResourceKind::Cluster, &self.tables.identity.cluster) {
@@ -95,7 +99,7 @@ impl GetBacklog {
         let _list = queue_limit::hold_list(cx, own.len() + others.len())?;
         let mut backlog = Backlog { draining_since: self.tables.topics.draining_since(), ..Backlog::default() };
         match part {
-            Part::Pending => self.counter.count_pending(own, others, &mut backlog),
+            Part::Pending => self.counter.count_pending(request.topic.as_deref(), own, others, &mut backlog),
             Part::Blocked => {
                 backlog.blocked = self.counter.blocked(own, others);
                 backlog.expired = self.counter.expired();
@@ -123,12 +127,23 @@ impl GetBacklog {
                 backlog.overdue =
                     self.counter.overdue().filter(|_| may_get(ResourceKind::Cluster, &self.tables.identity.cluster));
             }
-            _ => backlog.subscriptions = own,
+            Part::Subscriptions => {
+                backlog.broadcast_topics = self.counter.broadcast_topics(&own);
+                backlog.subscriptions = own;
+            }
+            Part::Moves => {}
+        }
+        if part != Part::Subscriptions {
+            let topics = &self.tables.topics;
+            let wanted = request.topic.as_ref().map_or_else(|| topics.snapshot(), |it| Vec::from_iter(topics.get(it)));
+            let is_visible = |topic: &str| {
+                may_get(ResourceKind::Cluster, &self.tables.identity.cluster) || may_get(ResourceKind::Topic, topic)
+            };
+            let moving = wanted.into_iter().filter(|it| it.move_role().is_some() && is_visible(&it.topic_name));
+            backlog.moves = self.counter.moves(moving);
         }
         // A broker that has lost its role meanwhile has forgotten what is in flight.
         check_role()?;
-        let body = serde_json::to_vec(&backlog)
-            .map_err(|error| Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()))?;
-        Ok(Reply::ok().body(body))
+        Ok(plain_json(&backlog))
     }
 }

@@ -10,7 +10,6 @@ use store::{All, ReadRequest, ReadResult, Store};
 
 use crate::base::identity::Identity;
 use crate::base::message::refusal::Refusal;
-use crate::base::queue_search::first_offset_from;
 use crate::requests::handlers::access::Access;
 use crate::requests::handlers::answers::json;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
@@ -52,7 +51,7 @@ impl CompactedLog {
         let queues = queues.filter(|queue| queue.is_compacted()).map(|queue| CompactedQueue {
             topic: queue.topic().to_owned(),
             queue_id: queue.id(),
-            end: first_offset_from(&queue, log_start),
+            end: queue.first_offset_from(log_start),
         });
         Ok(json(&queues.filter(|queue| queue.end > 0).collect::<Vec<_>>()))
     }
@@ -62,6 +61,7 @@ impl CompactedLog {
         let Some(queue) = self.store.queue(topic, queue_id).filter(|queue| queue.is_compacted()) else {
             return Ok(Reply::ok());
         };
+        offset = offset.max(queue.min_offset());
         let (mut body, mut read) = (Vec::new(), ReadResult::default());
         while body.len() < PAGE_BYTES {
             let request = ReadRequest { offset, max_messages: i32::MAX, max_bytes: PAGE_BYTES as i32 };

@@ -52,7 +52,16 @@ impl Handler for DeleteTopic {
     type Request<'a> = header::DeleteTopic<'a>;
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
-        self.delete(cx, &[request.topic.into_owned()]).into()
+        let topic = request.topic.into_owned();
+        let reply = self.delete(cx, std::slice::from_ref(&topic));
+        if cx.request().fields.get(header::LEAVE_ROUTE).is_none() {
+            return reply.into();
+        }
+        let link = self.deleter.link.clone();
+        Outcome::Later(Box::pin(async move {
+            link.leave_route(&topic).await;
+            reply
+        }))
     }
 }
 

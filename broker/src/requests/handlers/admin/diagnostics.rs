@@ -15,7 +15,6 @@ use remoting::body::diagnostics::{Diagnostics, Part, TopicReport};
 use remoting::body::topic_sizes::{SIZES_PART, TopicSizes};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, RequestCode, ResponseCode, header};
-use serde::Serialize;
 use store::Store;
 
 use self::groups::GroupReports;
@@ -29,6 +28,7 @@ use crate::metadata::tables::queue_limit;
 use crate::metadata::tables::topics::Topic;
 use crate::reports::usage::size_of_topic;
 use crate::requests::handlers::access::{Access, Action, Names};
+use crate::requests::handlers::answers::plain_json;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 
 pub(super) const ROUTE: Route = Route {
@@ -80,7 +80,7 @@ impl Handler for GetDiagnostics {
         let of_cluster = |report: &dyn Fn() -> Diagnostics| match principal
             .require([get(ResourceKind::Cluster, &self.tables.identity.cluster)])
         {
-            Ok(()) => encode(&report()),
+            Ok(()) => plain_json(&report()),
             Err(rejection) => Reply::error(ResponseCode::NO_PERMISSION, rejection.to_string()),
         };
         match Part::from_name(&request.part) {
@@ -124,7 +124,7 @@ impl GetDiagnostics {
                 page.topics.push(topic_report(&self.store, topic, self.tables.topics.system.contains(name)));
             }
         }
-        Ok(encode(&page))
+        Ok(plain_json(&page))
     }
 
     fn sizes(&self, cx: &Cx<'_>, principal: &Principal, only: Option<&str>, after: &str) -> Result<Reply, Reply> {
@@ -138,7 +138,7 @@ impl GetDiagnostics {
         let visible = listed.filter(|topic| principal.authorize([get(ResourceKind::Topic, &topic.topic_name)]).is_ok());
         let topics: Vec<_> = visible.take(PAGE_ENTRIES).map(|topic| size_of_topic(topic)).collect();
         let next = topics.get(PAGE_ENTRIES - 1).map(|last| last.topic.clone());
-        Ok(encode(&TopicSizes { topics, next, is_counting }))
+        Ok(plain_json(&TopicSizes { topics, next, is_counting }))
     }
 
     fn groups(&self, cx: &Cx<'_>, principal: &Principal, only: Option<&str>, after: &str) -> Result<Reply, Reply> {
@@ -161,7 +161,7 @@ impl GetDiagnostics {
         }
         let _held = queue_limit::hold_list(cx, entries)?;
         page.groups = self.group_reports.report(listed);
-        Ok(encode(&page))
+        Ok(plain_json(&page))
     }
 }
 
@@ -179,12 +179,4 @@ fn topic_report(store: &Store, topic: &Topic, system: bool) -> TopicReport {
 
 pub(super) fn get(kind: ResourceKind, name: &str) -> Need<'_> {
     Need { kind, name: Some(name), actions: &[Action::Get] }
-}
-
-/// No Java program reads it, so it is plain JSON.
-fn encode(body: &impl Serialize) -> Reply {
-    match serde_json::to_vec(body) {
-        Ok(body) => Reply::ok().body(body),
-        Err(error) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()),
-    }
 }

@@ -42,6 +42,7 @@ mod page;
 mod plain_acl;
 mod pop_rollback;
 mod promote_shadow;
+mod purge_topic;
 mod read_ahead;
 mod replica_state;
 mod request_mode;
@@ -60,6 +61,7 @@ mod timer_engine;
 mod timer_metrics;
 mod topic_config;
 mod topic_groups;
+mod topic_move;
 mod topic_stats;
 mod update_acl;
 mod update_group;
@@ -151,6 +153,9 @@ pub(super) const ROUTES: &[Route] = &[
     check_permissions::ROUTE,
     named_metadata::ROUTE,
     delete_route::ROUTE,
+    purge_topic::ROUTE,
+    purge_topic::LIST,
+    topic_move::ROUTE,
     plain_acl::UPDATE_ACCOUNT,
     plain_acl::DELETE_ACCOUNT,
     plain_acl::VERSIONS,

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use remoting::body::named_metadata::{MetadataNames, NamedMetadata, QueuesWithOffsets};
 use remoting::header::Empty;
 use remoting::server::{Cx, Handler, Lane, Outcome};
-use remoting::{Reply, Request, RequestCode, ResponseCode};
+use remoting::{Request, RequestCode};
 
 use crate::base::limits::decode_body;
 use crate::metadata::tables::Tables;
 use crate::requests::handlers::access::{Access, Action, Names, Unreadable};
-use crate::requests::handlers::answers::bad_body;
+use crate::requests::handlers::answers::{bad_body, plain_json};
 use crate::requests::handlers::route::Route;
 
 pub(super) const ROUTE: Route = Route::new(
@@ -34,9 +34,8 @@ impl Handler for GetNamedMetadata {
     type Request<'a> = Empty;
 
     fn handle(&self, cx: &mut Cx<'_>, _: Empty) -> Outcome {
-        match decode_body::<MetadataNames>(cx.body()).map(|(names, _memory)| serde_json::to_vec(&self.read(&names))) {
-            Ok(Ok(body)) => Reply::ok().body(body),
-            Ok(Err(error)) => Reply::error(ResponseCode::SYSTEM_ERROR, error.to_string()),
+        match decode_body::<MetadataNames>(cx.body()) {
+            Ok((names, _memory)) => plain_json(&self.read(&names)),
             Err(error) => bad_body(&error),
         }
         .into()

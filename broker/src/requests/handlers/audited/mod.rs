@@ -36,7 +36,8 @@ const SERVER_REQUESTS: [RequestCode; 3] = [
 const SECRET_READS: [RequestCode; 3] =
     [RequestCode::AUTH_GET_USER, RequestCode::AUTH_LIST_USER, RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG];
 /// Only the body says what these requests change. It has no secret.
-const REQUESTS_WITH_ARGUMENTS_IN_BODY: [RequestCode; 4] = [
+const REQUESTS_WITH_ARGUMENTS_IN_BODY: [RequestCode; 5] = [
+    RequestCode::SET_TOPIC_MOVE,
     RequestCode::SET_MESSAGE_REQUEST_MODE,
     RequestCode::UPDATE_COLD_DATA_FLOW_CTR_CONFIG,
     RequestCode::REMOVE_COLD_DATA_FLOW_CTR_CONFIG,

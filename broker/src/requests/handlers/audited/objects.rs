@@ -53,6 +53,7 @@ impl Object {
             }
             (RequestCode::UPDATE_BROKER_CONFIG, _) => vec![Object::Settings(request.body.to_vec())],
             (RequestCode::UPDATE_AND_GET_GROUP_FORBIDDEN, _) if field("readable").is_none() => Vec::new(),
+            (RequestCode::PURGE_TOPIC, _) if field("dryRun").as_deref() == Some("true") => Vec::new(),
             (code, _)
                 if code != RequestCode::UPDATE_AND_CREATE_STATIC_TOPIC
                     && (has_action(route, Action::Create) || has_action(route, Action::Delete))

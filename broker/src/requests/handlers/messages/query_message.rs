@@ -13,7 +13,7 @@ use store::record::RecordView;
 use crate::access::authorization::TraceReader;
 use crate::access::users::Users;
 use crate::base::message::refusal::Refusal;
-use crate::produce::forward::belongs_to_deleted_topic;
+use crate::produce::forward::is_deleted_message;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
 
@@ -61,9 +61,7 @@ impl Handler for QueryMessage {
             Ok(found) => found,
             Err(error) => return Refusal::from(error).into(),
         };
-        found
-            .records
-            .retain(|record| RecordView::parse(record).is_ok_and(|it| !belongs_to_deleted_topic(&self.store, &it)));
+        found.records.retain(|record| RecordView::parse(record).is_ok_and(|it| !is_deleted_message(&self.store, &it)));
         if let Some(reader) = TraceReader::of(&request.topic, || self.users.principal(cx.conn(), cx.request())) {
             found.records.retain(|record| reader.may_see(record));
         }

@@ -4,6 +4,7 @@ pub(crate) mod delay_offsets;
 pub(crate) mod deletions;
 pub(crate) mod locks;
 pub(crate) mod offsets;
+pub(crate) mod purges;
 pub(crate) mod queue_ends;
 pub(crate) mod settings;
 pub(crate) mod timer;

@@ -1,32 +1,36 @@
-//! `drain`: retires a replica group without stranding a message.
+//! `drain`: retires a replica group, or moves one topic away from it, without stranding a message.
 
 use std::time::{Duration, Instant};
 
 use admin::diagnosis::units::counted;
-use admin::drain::{DrainStatus, Pending, State};
+use admin::drain::{DrainScope, DrainStatus, Pending, State};
 use admin::text::one_line;
 use serde::Serialize;
 use serde_json::json;
 
+use super::topic_move;
 use crate::{Command, Context, Failure, Opt, Out, output};
 
 pub(super) const DRAIN: Command =
-    Command::new("drain", "Stops sends to a broker, and reports what it still holds", |context| {
+    Command::new("drain", "Stops sends to a broker, or moves one topic away, and reports what it still holds", |context| {
         Box::pin(drain(context))
     })
     .options(&[
         Opt::value("b", "brokerName", "the name of the broker or replica group").required(),
+        Opt::value("t", "topic", "moves only this topic, and keeps the order of its keys"),
+        Opt::added("to", "with -t, the name of the broker that gets the topic"),
+        Opt::added("queues", "with --to, the number of queues there; default: as before"),
         Opt::added("wait", "checks again until it is drained, for at most this time, such as 30m"),
         Opt::added("grace", "how long a new drain accepts sends from producers with old routes; default: 60s"),
-        Opt::added("ignore-group", "abandoned groups whose messages do not count, separated by commas").list(','),
+        Opt::added("ignore-group", "abandoned groups whose messages do not count, separated by commas; with -t, they also stop waiting for them").list(','),
         Opt::added("ignore-topic", "topics without a group whose messages do not count, separated by commas").list(','),
-        Opt::added_flag("force", "drains it although a topic has no other writable broker"),
+        Opt::added_flag("force", "drains it although a topic has no other writable broker; with -t, although keys lose their order"),
         Opt::added_flag("status", "only reports"),
         Opt::added_flag("cancel", "lets it accept messages again"),
     ])
-    .at_most_one_of(&["status", "cancel", "force"])
+    .at_most_one_of(&["status", "cancel", "to"])
     .at_most_one_of(&["cancel", "wait"])
-    .details("Exit code: 0 if the broker can be stopped for good, 3 if not yet, 1 if the drain is rejected or fails.");
+    .details("Exit code: 0 if the broker can be stopped for good, or the topic can be deleted there; 3 if not yet; 1 if the drain is rejected or fails.");
 
 /// Clients refresh their routes every 30 s, possibly from a proxy that caches them for 20 s.
 const DEFAULT_GRACE: Duration = Duration::from_secs(60);
@@ -44,23 +48,60 @@ struct Report<'a> {
 }
 
 async fn drain(context: &Context) -> Result<(), Failure> {
-    let (name, wait) = (context.required("b")?, context.duration("wait")?.unwrap_or_default());
+    let scope = DrainScope { broker: context.required("b")?, topic: context.get("t") };
+    let name = scope.broker;
+    let wait = context.duration("wait")?.unwrap_or_default();
+    if scope.topic.is_none() && context.has("to") || context.has("queues") && !context.has("to") {
+        return Err(Failure::usage("--queues needs --to, and --to needs -t"));
+    }
+    if context.has("force") && (context.has("status") || context.has("cancel") && scope.topic.is_none()) {
+        return Err(Failure::usage("--force has no effect with --status, or with --cancel for a whole broker"));
+    }
+    let grace =
+        if context.has("status") { Duration::ZERO } else { context.duration("grace")?.unwrap_or(DEFAULT_GRACE) };
     if context.has("cancel") {
-        context.admin()?.cancel_drain(name).await?;
-        return context
-            .emit(&json!({"broker": name, "draining": false}), |out| outln!(out, "{name} accepts messages."));
+        return cancel(context, scope, grace).await;
     }
-    let mut grace = Duration::ZERO;
-    if !context.has("status") {
-        grace = context.duration("grace")?.unwrap_or(DEFAULT_GRACE);
-        start(context, name, grace).await?;
+    match scope.topic {
+        _ if context.has("status") => {}
+        Some(topic) => topic_move::start(context, name, topic, grace).await?,
+        None => start(context, name, grace).await?,
     }
-    let status = await_end(context, name, wait, grace).await?;
+    if let Some(topic) = scope.topic.filter(|_| context.has("ignore-group")) {
+        context.admin()?.release_groups(topic, name, &list(context, "ignore-group")).await?;
+    }
+    let status = await_end(context, scope, wait, grace).await?;
     if !status.ignored.is_empty() {
         context.warn(format_args!("--ignore-group gives up these messages: {}", totals(&status.ignored)));
     }
     let printed = context.emit(&Report { drained: status.is_drained(), status: &status }, |out| print(out, &status));
-    if status.is_drained() { printed } else { Err(Failure::Unhealthy(format!("{name} is not drained"))) }
+    if status.is_drained() { printed } else { Err(Failure::Unhealthy(format!("{} is not drained", subject(&status)))) }
+}
+
+async fn cancel(context: &Context, scope: DrainScope<'_>, grace: Duration) -> Result<(), Failure> {
+    let name = scope.broker;
+    let Some(topic) = scope.topic else {
+        context.admin()?.cancel_drain(name).await?;
+        return context
+            .emit(&json!({"broker": name, "draining": false}), |out| outln!(out, "{name} accepts messages."));
+    };
+    let has_moved_back = topic_move::cancel(context, name, topic, grace).await?;
+    context.emit(&json!({"broker": name, "topic": topic, "draining": false}), |out| {
+        outln!(out, "{name} accepts messages for {topic}.");
+        if has_moved_back {
+            outln!(out, "The former target is now draining. `doctor` names the next step.");
+        }
+    })
+}
+
+fn list<'a>(context: &'a Context, option: &str) -> Vec<&'a str> {
+    context.get(option).into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()
+}
+
+/// Such as `broker-a`, or `orders on broker-a`.
+fn subject(status: &DrainStatus) -> String {
+    let name = &status.broker.name;
+    status.topic.as_ref().map_or_else(|| name.clone(), |topic| format!("{topic} on {name}"))
 }
 
 async fn start(context: &Context, name: &str, grace: Duration) -> Result<(), Failure> {
@@ -91,12 +132,17 @@ async fn start(context: &Context, name: &str, grace: Duration) -> Result<(), Fai
 }
 
 /// Until the end of the wait, a failure is taken for a restart or a failover.
-async fn await_end(context: &Context, name: &str, wait: Duration, grace: Duration) -> Result<DrainStatus, Failure> {
-    let list = |option| Vec::from_iter(context.get(option).into_iter().flat_map(|list| list.split(',')).map(str::trim));
-    let (ignored_groups, ignored_topics) = (list("ignore-group"), list("ignore-topic"));
+async fn await_end(
+    context: &Context,
+    scope: DrainScope<'_>,
+    wait: Duration,
+    grace: Duration,
+) -> Result<DrainStatus, Failure> {
+    let name = scope.broker;
+    let (ignored_groups, ignored_topics) = (list(context, "ignore-group"), list(context, "ignore-topic"));
     let (started, mut recounts, mut shown) = (Instant::now(), 0, String::new());
     loop {
-        let mut result = context.admin()?.drain_status(name, &ignored_groups).await;
+        let mut result = context.admin()?.drain_status(scope, &ignored_groups).await;
         if let Ok(status) = &mut result {
             status.unconsumed_topics.retain(|topic| !ignored_topics.contains(&topic.as_str()));
         }
@@ -134,9 +180,10 @@ fn totals(pending: &[Pending]) -> String {
 }
 
 fn print(out: &mut Out, status: &DrainStatus) {
-    let name = &status.broker.name;
+    let name = subject(status);
     if status.is_drained() {
-        return outln!(out, "{name} is drained, and can be stopped.");
+        let next_step = if status.topic.is_some() { "deleted there with deleteTopic -b" } else { "stopped" };
+        return outln!(out, "{name} is drained, and can be {next_step}.");
     }
     let state = if status.draining_since.is_some() { "draining" } else { "not draining" };
     let held = match status.messages() {

@@ -10,6 +10,7 @@ mod promote;
 mod queues;
 mod status;
 mod storage;
+mod topic_move;
 
 use crate::{Command, Opt};
 

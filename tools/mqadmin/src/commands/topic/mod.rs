@@ -1,7 +1,9 @@
 //! Commands for topics.
 
 mod allocate;
+mod delete;
 mod list;
+mod purge;
 mod route;
 mod static_topic;
 mod status;
@@ -14,7 +16,8 @@ pub(super) const COMMANDS: &[Command] = &[
     update::ALTER_TOPIC,
     update::UPDATE_TOPIC_LIST,
     update::UPDATE_TOPIC_PERM,
-    update::DELETE_TOPIC,
+    delete::DELETE_TOPIC,
+    purge::PURGE,
     list::TOPIC_LIST,
     list::TOPIC_CLUSTER_LIST,
     route::TOPIC_ROUTE,

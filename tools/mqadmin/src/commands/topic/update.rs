@@ -1,4 +1,4 @@
-//! Creates, changes and deletes topics.
+//! Creates and changes topics.
 
 use std::collections::BTreeMap;
 
@@ -231,25 +231,6 @@ async fn update_perm(context: &Context) -> Result<(), Failure> {
         outln!(out, "update topic perm from {old_perm} to {perm} in {} success.", broker.address);
         if context.has("b") {
             outln!(out, "{}.", describe(config));
-        }
-    })
-}
-
-pub(super) const DELETE_TOPIC: Command =
-    Command::new("deleteTopic", "Deletes a topic with its messages and offsets", |context| Box::pin(delete(context)))
-        .options(&[TOPIC, CLUSTER.required()]);
-
-async fn delete(context: &Context) -> Result<(), Failure> {
-    let (topic, cluster) = (context.required("t")?, context.required("c")?);
-    let outcomes = context.admin()?.delete_topic(cluster, topic).await?;
-    context.emit_outcomes(&outcomes, |out| {
-        if outcomes.is_complete() {
-            outln!(out, "delete topic [{topic}] from cluster [{cluster}] success.");
-            outln!(out, "delete topic [{topic}] from NameServer success.");
-        } else {
-            outcomes
-                .successes()
-                .for_each(|(broker, ())| outln!(out, "{} has deleted its part of the topic [{topic}].", broker.name));
         }
     })
 }

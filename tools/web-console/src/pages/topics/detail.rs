@@ -6,6 +6,7 @@ use admin::access::Operation;
 use admin::history::Series;
 use admin::messages::{Order, PendingKind, Search};
 use admin::snapshot::{Count, GroupState, QueueState, Snapshot};
+use admin::topic_move::TopicMove;
 use admin::topic_sizes::TotalSize;
 use admin::topics::{QueueStats, TopicStats};
 use admin::{Error, Partial, time};
@@ -38,7 +39,9 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         )),
         error => error.into(),
     })?;
-    let permissions = request.permissions(&[Operation::DeleteTopic(topic), Operation::Send(topic)]).await;
+    let permissions = request
+        .permissions(&[Operation::PurgeTopic(topic), Operation::DeleteTopic(topic), Operation::Send(topic)])
+        .await;
     let sizes = admin.topic_sizes(&sample.snapshot, Some(topic)).await;
     let size = sample.snapshot.topic(topic).and_then(|state| sizes.total_of(state, &sample.snapshot));
     let tabs = Tabs::new(request, Url::topic(topic), TABS);
@@ -58,6 +61,7 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         @for (broker, error) in stats.brokers.failures() {
             (ui::unavailable(html! { "Queues on " (broker.name) }, error))
         }
+        @for moving in sample.audit.moves.iter().filter(|moving| moving.topic == topic) { (move_notice(moving)) }
         div.stats {
             (figures(&sample, topic, &stats, &oldest))
             (size_figure(size.as_ref()))
@@ -68,7 +72,9 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         (content)
     };
     let delete = html! { (form::hidden("name", topic)) button.button type="submit" { "Delete…" } };
+    let purge = html! { (form::hidden("name", topic)) button.button type="submit" { "Purge…" } };
     let actions = html! {
+        @if permissions.allows(Operation::PurgeTopic(topic)) { (form::post(request, "/topic/purge", purge)) }
         @if permissions.allows(Operation::DeleteTopic(topic)) { (form::post(request, "/topic/delete", delete)) }
         @if permissions.allows(Operation::Send(topic)) {
             a.button.primary href=(Url::new("/topic/produce").with("name", topic)) { (Icon::SEND) "Produce" }
@@ -81,6 +87,16 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
         _ => page,
     }
     .into())
+}
+
+fn move_notice(TopicMove { source, target, waiting_groups, .. }: &TopicMove) -> Markup {
+    let text = html! {
+        "The topic moves from " (source) " to " (target) "."
+        @for group in waiting_groups.keys() {
+            " " (ui::link(Url::group(group), group)) " reads " (target) " only after it has finished " (source) "."
+        }
+    };
+    ui::notice(Tone::Info, text)
 }
 
 /// The messages that a queue retains.
