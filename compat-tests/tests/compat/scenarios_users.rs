@@ -3,8 +3,8 @@
 use auth::{Directory, Password, User, UserType};
 use compat_tests::harness::servers::ADMIN;
 use compat_tests::harness::{
-    Admin, Broker, BrokerOptions, ClientVersion, GoScenarios, Namesrv, Output, Scenarios, Scratch, ServerKind, Servers,
-    java_servers,
+    Admin, Broker, BrokerOptions, ClientVersion, GoScenarios, Mqadmin, Namesrv, Output, Scenarios, Scratch, ServerKind,
+    Servers, java_servers,
 };
 use test_support::Level;
 
@@ -125,6 +125,8 @@ fn users_move_from_java_to_ferromq_and_back() {
             "updateUser -u app -s disable",
         ],
     );
+    let rotation = format!("updateUser -b {} -u bob -p n3w --keep-old 24h", broker.address());
+    Mqadmin::new(&namesrv.address()).user(ADMIN.0, ADMIN.1).text(&rotation);
     let of_ferromq = list(&broker);
     assert_ne!(of_ferromq, of_java);
     broker.stop();
