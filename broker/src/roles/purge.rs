@@ -37,6 +37,8 @@ pub(crate) enum PurgeError {
     Store(#[from] StoreError),
     #[error("the purge is not complete, so repeat it: the newest messages are not confirmed yet")]
     Unconfirmed,
+    #[error("nothing is purged: the newest messages are not readable yet, so repeat it later")]
+    DispatchBehind,
 }
 
 /// Says which messages a purge would cover.
@@ -87,6 +89,11 @@ pub(crate) struct Purger {
 }
 
 impl Purger {
+    /// Waits until a plan can cover all messages that are stored now.
+    pub(crate) fn await_stored_messages(&self) -> Result<(), PurgeError> {
+        self.await_dispatch(self.store.commit_appended()).map_err(|_| PurgeError::DispatchBehind)
+    }
+
     /// Plans the purge of the messages that were stored before a time (ms since the epoch), or of all.
     ///
     /// # Errors
@@ -98,7 +105,6 @@ impl Purger {
         topics.insert(topic.to_owned());
         let queue_count = self.tables.topics.get(topic).map_or(0, |it| it.read_queue_nums.max(it.write_queue_nums));
         (0..queue_count).try_for_each(|id| self.store.check_restored(topic, id))?;
-        self.store.catch_up();
         let mut plan = PurgePlan { topics, log_offset: self.store.dispatched(), first_offsets: BTreeMap::new() };
         let Some(before) = before else { return Ok(plan) };
 

@@ -75,6 +75,20 @@ async fn storage_that_is_slow_for_all_causes_no_election() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_purge_waits_for_the_messages_that_are_not_readable_yet() {
+    let mut cluster = start(Cluster::builder().key("flushDiskType", "SYNC_FLUSH")).await;
+    cluster.client(0).send("T", 0, "", "readable").await;
+    cluster.broker(0).set_disk_delay(HUNG_DISK_DELAY);
+    assert_eq!(cluster.client(0).call(requests::message("T", 0, "WAIT=false;", "stored")).await.code, 0);
+    let mqadmin = cluster.mqadmin();
+    let failure = mqadmin.exits(1, "purge -t T --force").await.stderr;
+    assert!(failure.contains("nothing is purged"), "{failure}");
+    cluster.broker(0).set_disk_delay(Duration::ZERO);
+    let report = mqadmin.ok("purge -t T").await.stdout;
+    assert!(report.contains("Purged 2 messages"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_probes_and_doctor_name_the_disk_of_a_single_broker() {
     let mut cluster = start(Cluster::builder()).await;
     let port = cluster.metrics_port(0);

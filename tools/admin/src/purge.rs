@@ -1,6 +1,7 @@
 //! Empties a topic, and keeps the topic with its groups, settings and offsets.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use remoting::body::backlog::Pending;
 pub use remoting::body::purge::PurgeReport;
@@ -8,6 +9,9 @@ use remoting::body::purge::PurgeTopic;
 use remoting::{Command, RequestCode};
 
 use crate::{Admin, Broker, Error, PerBroker};
+
+/// A broker waits several times for its disk and its replicas, and then says what it has not done.
+const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Says what a purge does about undelivered messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,8 +58,9 @@ impl Admin {
             force: mode == PurgeMode::Force,
         };
         let request = &Command::request(RequestCode::PURGE_TOPIC).header(&header);
+        let admin = &self.with_timeout(PURGE_TIMEOUT.max(self.timeout()));
         let purge = |master: Broker| async move {
-            match self.call_json(master.reachable_address()?, request.clone()).await {
+            match admin.call_json(master.reachable_address()?, request.clone()).await {
                 Err(error) if error.is_unsupported() => Err(Error::Failed(format!(
                     "broker {} cannot purge: that needs FerroMQ 0.8.0 or later",
                     master.name

@@ -13,7 +13,7 @@ use crate::reports::backlog::BacklogCounter;
 use crate::requests::handlers::access::{Access, Action, Names};
 use crate::requests::handlers::answers::plain_json;
 use crate::requests::handlers::route::{Commit, OnReplica, Route};
-use crate::roles::purge::{LateMessages, Purger};
+use crate::roles::purge::{LateMessages, PurgeError, Purger};
 
 pub(super) const ROUTE: Route = Route {
     code: RequestCode::PURGE_TOPIC,
@@ -60,6 +60,8 @@ impl Purge {
         if !tables.topics.contains(topic) {
             return Err(Refusal::new(ResponseCode::TOPIC_NOT_EXIST, format!("the topic {topic} does not exist")));
         }
+        let failure = |error: PurgeError| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string());
+        self.purger.await_stored_messages().map_err(failure)?;
         let plan = self.purger.plan(topic, request.before)?;
         let queues = store.queues_of(topic);
         let purged = queues.iter().map(|queue| u64::try_from(plan.first_offset(queue) - queue.min_offset()));
@@ -77,7 +79,7 @@ impl Purge {
         tracing::info!(topic, before = request.before, messages = report.messages, "an administrator purges a topic");
         let takes_all = request.force && request.before.is_none();
         let purged = self.purger.purge(plan, if takes_all { LateMessages::Purge } else { LateMessages::Keep });
-        purged.map(|()| report).map_err(|error| Refusal::new(ResponseCode::SYSTEM_ERROR, error.to_string()))
+        purged.map(|()| report).map_err(failure)
     }
 }
 

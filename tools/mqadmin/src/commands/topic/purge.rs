@@ -28,8 +28,9 @@ async fn purge(context: &Context) -> Result<(), Failure> {
     let before = context.time("before")?;
     let PurgePreview { masters, total: planned } = admin.preview_purge(topic, before).await?;
     let scope = before.map(|time| format!(" from before {}", time::with_seconds(time))).unwrap_or_default();
+    let brokers = Vec::from_iter(masters.iter().map(|master| master.name.as_str())).join(", ");
     let print_plan = |out: &mut Out| {
-        outln!(out, "The purge of {topic} removes {}{scope}.", counted(planned.messages, "message"));
+        outln!(out, "The purge of {topic} removes {}{scope} on {brokers}.", counted(planned.messages, "message"));
         print_undelivered(out, &planned);
     };
     let is_rejected = !planned.undelivered.is_empty() && !context.has("force");
@@ -64,6 +65,6 @@ fn print_undelivered(out: &mut Out, report: &PurgeReport) {
     if report.undelivered.is_empty() {
         return outln!(out, "No group is waiting for any of them.");
     }
-    outln!(out, "These messages would never be delivered:");
+    outln!(out, "At most these messages would never be delivered:");
     report.undelivered.iter().for_each(|pending| outln!(out, "  {}", one_line(&describe(pending))));
 }
