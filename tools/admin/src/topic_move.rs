@@ -42,6 +42,9 @@ pub struct MovePlan {
     topic: String,
     source: Broker,
     target: Broker,
+    /// The groups that consume the topic on the source.
+    groups: BTreeSet<String>,
+    key_order: KeyOrder,
     /// The number of write queues on the target.
     pub queues: i32,
     /// Whether the target takes over all sends. Only then do ordered groups keep their order.
@@ -133,6 +136,8 @@ impl Admin {
         let role_of = |config: &TopicConfig| MoveRole::of(&config.attributes);
         let mut plan = MovePlan {
             topic: topic.to_owned(),
+            groups: BTreeSet::new(),
+            key_order,
             queues: queues.unwrap_or(config.write_queue_nums),
             is_exclusive: true,
             has_broadcast_group: false,
@@ -188,8 +193,9 @@ impl Admin {
         if let Some(on_target) = on_target.filter(|_| others.contains(&target.name.as_str())) {
             plan.queues = queues.unwrap_or(on_target.write_queue_nums);
         }
-        let backlog = self.backlog(&source.address, BacklogQuery::of(Part::Subscriptions)).await?;
-        plan.has_broadcast_group = backlog.is_some_and(|backlog| backlog.broadcast_topics.contains(topic));
+        let backlog = self.backlog(&source.address, BacklogQuery::of(Part::Subscriptions)).await?.unwrap_or_default();
+        plan.has_broadcast_group = backlog.broadcast_topics.contains(topic);
+        plan.groups = backlog.subscriptions.into_iter().filter(|it| it.topic == topic).map(|it| it.group).collect();
         Ok(plan)
     }
 
@@ -234,6 +240,8 @@ impl Admin {
     /// Gives the target the topic with its groups, which start at its beginning. Consumers find it, but producers do not yet.
     pub async fn prepare_move(&self, plan: &MovePlan) -> Result<(), Error> {
         let MovePlan { topic, source, target, queues, .. } = plan;
+        // A broker that has the topic uses its own settings of a group. The default ones would end a gRPC group's order.
+        self.copy_groups(&plan.groups, [source, target], plan.key_order).await?;
         if plan.is_exclusive {
             // The target must have its role before it is writable, or a route would have both brokers.
             self.copy_topic(topic, [source, target], *queues, !PERM_WRITE).await?;

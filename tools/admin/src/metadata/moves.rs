@@ -1,11 +1,56 @@
 //! The records of a topic that [moves](crate::topic_move): its copy on the target, and what a file may not change meanwhile.
 
+use std::collections::BTreeSet;
+
+use remoting::body::subscription_group::SubscriptionGroupConfig;
+
 use super::named::Visibility;
 use super::schema::{PERM, READ_QUEUES, WRITE_QUEUES};
-use super::{Change, Hazard, Kind, Metadata, Patch, Plan, Record};
+use super::{Change, Hazard, Kind, Metadata, Patch, Plan, Record, Settings};
+use crate::topic_move::KeyOrder;
 use crate::{Admin, Broker, Error};
 
+/// Whether a group has other settings than those that a client's first request, or `updateSubGroup` without options, gives it.
+fn is_customized(group: &Settings) -> bool {
+    *group != Kind::Group.defaults() && *group != Kind::Group.settings(&SubscriptionGroupConfig::default())
+}
+
 impl Admin {
+    /// Gives some groups on `target` the settings that they have on `source`, unless only `target` has customized them.
+    ///
+    /// # Errors
+    /// Both brokers have customized a group in different ways, and the order must be kept. Nothing is changed then.
+    pub(crate) async fn copy_groups(
+        &self,
+        groups: &BTreeSet<String>,
+        [source, target]: [&Broker; 2],
+        key_order: KeyOrder,
+    ) -> Result<(), Error> {
+        let (original, existing) =
+            tokio::try_join!(self.group_records(&source.address), self.group_records(&target.address))?;
+        let mut changes = Vec::new();
+        for record in groups.iter().map(|group| Record::new(Kind::Group, group)) {
+            let Some(settings) = original.get(&record) else { continue };
+            let old = existing.get(&record);
+            match old {
+                Some(old) if old == settings || !is_customized(settings) => {}
+                Some(old) if is_customized(old) => {
+                    if key_order == KeyOrder::Keep {
+                        let differing = settings.0.iter().filter(|(name, value)| old.get(name) != Some(value));
+                        return Err(Error::Failed(format!(
+                            "{record} has other settings on {} than on {}: {}. Make them equal, or pass --force",
+                            target.name,
+                            source.name,
+                            Vec::from_iter(differing.map(|(name, _)| name.as_str())).join(", ")
+                        )));
+                    }
+                }
+                _ => changes.extend(Change::new(target, &record, old, &Patch::of_settings(settings.clone()))),
+            }
+        }
+        self.execute_on(target, &changes, &Plan::default()).await
+    }
+
     /// Gives `target` a topic as `source` has it, with its request modes, its bans and its groups' first offsets. The copy
     /// has a number of queues of its own, and those permissions of the original that are in `permissions`.
     pub(crate) async fn copy_topic(

@@ -51,8 +51,11 @@ async fn drain(context: &Context) -> Result<(), Failure> {
     let scope = DrainScope { broker: context.required("b")?, topic: context.get("t") };
     let name = scope.broker;
     let wait = context.duration("wait")?.unwrap_or_default();
-    if scope.topic.is_none() && context.has("to") || context.has("queues") && !context.has("to") {
-        return Err(Failure::usage("--queues needs --to, and --to needs -t"));
+    if context.has("to") && scope.topic.is_none() {
+        return Err(Failure::usage("--to needs -t"));
+    }
+    if context.has("queues") && !context.has("to") {
+        return Err(Failure::usage("--queues needs --to"));
     }
     if context.has("force") && (context.has("status") || context.has("cancel") && scope.topic.is_none()) {
         return Err(Failure::usage("--force has no effect with --status, or with --cancel for a whole broker"));

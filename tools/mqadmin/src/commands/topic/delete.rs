@@ -49,10 +49,15 @@ async fn delete_from(context: &Context, broker: &str, topic: &str) -> Result<(),
     let name = &master.name;
     if !context.has("force") {
         let status = admin.drain_status(DrainScope { broker: name, topic: Some(topic) }, &[]).await?;
+        if status.draining_since.is_none() {
+            return Err(Failure::new(format!(
+                "{topic} has not moved away from {name}. Move it with `drain -b {name} -t {topic} --to BROKER`, or pass --force."
+            )));
+        }
         if !status.is_drained() {
             let held = status.lines().map(|line| format!("; {line}")).collect::<String>();
             return Err(Failure::new(format!(
-                "{topic} is not drained on {name}{held}. Wait for `drain -b {name} -t {topic}`, or pass --force."
+                "{topic} is not drained on {name}{held}. Wait for `drain -b {name} -t {topic} --status`, or pass --force."
             )));
         }
     }

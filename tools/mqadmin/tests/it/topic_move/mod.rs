@@ -5,8 +5,8 @@ mod model;
 use std::collections::BTreeSet;
 
 use remoting::body::topic::PERM_WRITE;
-use remoting::{RequestCode, ResponseCode};
-use serde_json::json;
+use remoting::{Command, RequestCode, ResponseCode};
+use serde_json::{Value, json};
 use test_cluster::requests::{create_topic, message, pop, pull, set, with_json};
 use test_cluster::responses::records;
 use test_cluster::{Builder, Cluster, Mqadmin, TestClient, sdk};
@@ -143,6 +143,43 @@ async fn in_an_ordinary_topic_only_ordered_groups_wait() {
     assert_eq!(writable(&cluster.name_server_client()).await, [("bk1".to_owned(), 4)]);
     cluster.client(0).send("orders", 0, "", "back").await;
     assert_has(&mqadmin.exits(3, "drain -b bk2 -t orders --status").await.stdout, &["1 unread: group billing"]);
+}
+
+/// A gRPC group consumes in order only if the broker that serves it has `consumeMessageOrderly`.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_groups_have_their_settings_on_the_target_before_the_topic_is_there() {
+    let (cluster, mqadmin) = start(Cluster::builder(), FIFO).await;
+    let (source, target) = (cluster.client(0), cluster.client(1));
+    let customize = async |broker: usize, group: &str, options: &str| {
+        mqadmin.ok(&format!("updateSubGroup -b {} -g {group} {options}", cluster.addr(broker))).await;
+    };
+    let groups = ["billing", "automatic", "plain", "conflicting"];
+    for group in groups {
+        customize(0, group, "-o true -r 3").await;
+        source.commit_offset(group, "orders", 0, 0).await;
+    }
+    target.heartbeat("member", "automatic", &["orders"]).await;
+    customize(1, "plain", "-s true").await;
+    customize(1, "conflicting", "-o true -r 5").await;
+    let line = "drain -b bk1 -t orders --to bk2 --grace 0";
+    assert_has(&mqadmin.exits(1, line).await.stderr, &["group conflicting", "retryMaxTimes"]);
+    assert_eq!(cluster.name_server_client().route("orders").await.unwrap().queue_datas.len(), 1);
+
+    customize(1, "conflicting", "-o true -r 3").await;
+    let settings = async |group: &str| {
+        let request = Command::request(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG).field("group", group);
+        let settings: Value = serde_json::from_slice(&target.ok(request).await.body).unwrap();
+        (settings["consumeMessageOrderly"].clone(), settings["retryMaxTimes"].clone())
+    };
+    let check_when_topic_appears = async {
+        let request = || Command::request(RequestCode::GET_TOPIC_CONFIG).field("topic", "orders");
+        while target.call(request()).await.code != ResponseCode::SUCCESS.0 {}
+        for group in groups {
+            assert_eq!(settings(group).await, (json!(true), json!(3)), "{group}");
+        }
+    };
+    tokio::join!(mqadmin.ok(line), check_when_topic_appears);
+    assert_has(&mqadmin.exits(1, "deleteTopic -b bk2 -t orders").await.stderr, &["has not moved away from bk2"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
