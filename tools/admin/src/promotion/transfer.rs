@@ -46,8 +46,9 @@ impl Promotion<'_> {
         Ok(log)
     }
 
-    /// Sends the rest of a stopped master's store to the shadow, and returns the end of its log.
-    pub async fn transfer(&self, store: &Path, plan: &PromotionPlan) -> Result<u64, Error> {
+    /// Sends the rest of a stopped master's store to the shadow, and returns the end of its log. Returns `None` if a broker
+    /// of an unknown role has opened the store meanwhile, because it may write there.
+    pub async fn transfer(&self, store: &Path, plan: &PromotionPlan) -> Result<Option<u64>, Error> {
         let (log, mut end) = (self.verify_store(store, plan).await?, plan.log.end);
         // After a crash, the files can be older than what the shadow has polled.
         let is_saved = plan.source_state == SourceState::Slave || !store.join("abort").exists();
@@ -73,9 +74,6 @@ impl Promotion<'_> {
             end += bytes;
         }
         send_table(PromotionStep::Offsets, store_layout::CONSUMER_OFFSETS.name(), end).await?;
-        if plan.source_state != SourceState::Slave && StoreLock::is_held(store) {
-            return Err(Error::Failed("the old master is starting again; repeat the command".to_owned()));
-        }
-        Ok(end)
+        Ok((plan.source_state == SourceState::Slave || !StoreLock::is_held(store)).then_some(end))
     }
 }

@@ -67,8 +67,7 @@ async fn promote(context: &Context) -> Result<(), Failure> {
             let mut log_end = plan.log.end;
             if let Some(store) = store {
                 move_producers(context, &promotion, &plan, grace).await?;
-                plan = await_stop(context, &promotion, store, file.as_ref(), plan, wait).await?;
-                log_end = promotion.transfer(store, &plan).await?;
+                (plan, log_end) = transfer_after_stop(context, &promotion, store, file.as_ref(), plan, wait).await?;
                 output::report(format!(
                     "The shadow has the whole log; {} came from the store.",
                     bytes(log_end - plan.log.end)
@@ -162,17 +161,19 @@ async fn move_producers(
     Ok(())
 }
 
-/// Returns the plan at the time when the old master appends nothing more.
-async fn await_stop(
+/// Waits until the old master appends nothing more, and transfers its store. Returns the plan of that time and the end of the log.
+async fn transfer_after_stop(
     context: &Context,
     promotion: &Promotion<'_>,
     store: &Path,
     file: Option<&OldMasterFile<'_>>,
     mut plan: PromotionPlan,
     wait: Duration,
-) -> Result<PromotionPlan, Failure> {
-    if plan.source_state == SourceState::Slave {
-        return Ok(plan);
+) -> Result<(PromotionPlan, u64), Failure> {
+    if plan.source_state == SourceState::Slave
+        && let Some(log_end) = promotion.transfer(store, &plan).await?
+    {
+        return Ok((plan, log_end));
     }
     let (id, address) = (free_id(promotion).await?, plan.source_address.clone());
     let admin = context.admin()?;
@@ -191,10 +192,20 @@ async fn await_stop(
         ),
     });
     let start = Instant::now();
-    // A master that does not respond may still write, so only its lock proves that it has exited.
-    while plan.source_state == SourceState::Master
-        || plan.source_state != SourceState::Slave && StoreLock::is_held(store)
-    {
+    loop {
+        let has_stopped = match plan.source_state {
+            SourceState::Master => false,
+            SourceState::Slave => true,
+            // A master that does not respond may still write, so only its lock proves that it has exited.
+            SourceState::Unreachable => !StoreLock::is_held(store),
+        };
+        if has_stopped {
+            // A Java broker rewrites its file with each `updateBrokerConfig`.
+            file.iter().try_for_each(|file| file.make_slave(id))?;
+            if let Some(log_end) = promotion.transfer(store, &plan).await? {
+                return Ok((plan, log_end));
+            }
+        }
         if start.elapsed() >= wait {
             return Err(Failure::Unhealthy(format!("a broker still runs on {}; repeat the command", store.display())));
         }
@@ -208,9 +219,6 @@ async fn await_stop(
             )));
         }
     }
-    // A Java broker rewrites its file with each `updateBrokerConfig`.
-    file.iter().try_for_each(|file| file.make_slave(id))?;
-    Ok(plan)
 }
 
 /// Returns a `brokerId` for the old master. Consumers that lag read from the id 1, which belongs to an existing slave even
