@@ -51,7 +51,7 @@ impl Store {
                 start => core.queues.restore().begin_if_marked(start),
             }
         }
-        core.queues.follow_purges(&core.deletions);
+        core.queues.follow_purges(core.deletions.clone());
         // Dropped, and with that closed, when the threads cannot be started.
         let store = Arc::new(Store { core: Arc::new(core) });
         Core::start(&store.core)?;

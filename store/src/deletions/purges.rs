@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Deletion, Deletions, Entry, Table};
 use crate::commitlog::CommitLog;
+use crate::queue::{PurgeEnd, PurgeRecord};
 use crate::record::RecordView;
 
 /// The property of a retry that names the topic of its message.
@@ -113,9 +114,21 @@ impl Deletions {
         unsaved_purges.insert(topic.to_owned());
         self.dirty.store(true, Ordering::SeqCst);
     }
+}
 
-    /// Notes the first offset that a queue keeps, for the time after its local entries have expired.
-    pub(crate) fn raise_first_offset(&self, topic: &str, queue_id: i32, offset: i64) {
+impl PurgeRecord for Deletions {
+    fn has_purges(&self) -> bool {
+        self.any_purge_after(0)
+    }
+
+    fn purge_end(&self, topic: &str, queue_id: i32) -> Option<PurgeEnd> {
+        let table = self.table.read();
+        let entry = table.purges.get(topic)?;
+        let first_offset = entry.first_offsets.get(&queue_id).copied().unwrap_or(0);
+        Some(PurgeEnd { log_offset: entry.position.log_offset, first_offset })
+    }
+
+    fn raise_first_offset(&self, topic: &str, queue_id: i32, offset: i64) {
         let Table { purges, unsaved_purges, .. } = &mut *self.table.write();
         if let Some(entry) = purges.get_mut(topic)
             && offset > entry.first_offsets.get(&queue_id).copied().unwrap_or(0)

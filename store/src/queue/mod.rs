@@ -56,8 +56,8 @@ use self::checksums::BlockChecksums;
 use self::database::StoredUnits;
 use self::ext::QueueExt;
 use self::files::{Shape, UnitFiles};
+pub(crate) use self::purge::{PurgeEnd, PurgeRecord};
 use crate::compacted::CompactionLog;
-use crate::deletions::Deletions;
 use crate::error::StoreError;
 use crate::index::KeyHash;
 use crate::lmq::LiteTopic;
@@ -88,8 +88,8 @@ pub(crate) struct Shared {
     /// Tiered storage is on.
     pub(crate) has_remote: AtomicBool,
     pub(crate) restore: PendingRestore,
-    /// This has the purges. It is set when the store has recovered.
-    pub(crate) deletions: OnceLock<Arc<Deletions>>,
+    /// It is set when the store has recovered.
+    pub(crate) purges: OnceLock<Arc<dyn PurgeRecord>>,
 }
 
 impl Shared {

@@ -1,9 +1,27 @@
 //! Raises the first offset of a queue past its purged messages.
 
+use std::fmt::Debug;
 use std::sync::atomic::Ordering;
 
 use super::Queue;
 use crate::lmq::split_lite;
+
+/// Says where the latest purge of a topic ends in one of its queues.
+pub(crate) struct PurgeEnd {
+    pub(crate) log_offset: u64,
+    /// The first offset that the queue keeps, as far as it is recorded.
+    pub(crate) first_offset: i64,
+}
+
+/// What the queues ask of the record of purges.
+pub(crate) trait PurgeRecord: Debug + Send + Sync {
+    fn has_purges(&self) -> bool;
+
+    fn purge_end(&self, topic: &str, queue_id: i32) -> Option<PurgeEnd>;
+
+    /// Notes the first offset that a queue keeps, for the time after its local entries have expired.
+    fn raise_first_offset(&self, topic: &str, queue_id: i32, offset: i64);
+}
 
 impl Queue {
     /// Returns the offset before which the messages are purged.
@@ -42,18 +60,18 @@ impl Queue {
     ///
     /// Invariant: no local message is hidden that was stored after the purge, whatever offsets the record has.
     pub(crate) fn apply_purge(&self) {
-        let Some(deletions) = self.shared.deletions.get().filter(|deletions| deletions.any_purge_after(0)) else {
+        let Some(purges) = self.shared.purges.get().filter(|purges| purges.has_purges()) else {
             return;
         };
         let parent = split_lite(&self.topic).map(|(parent, _)| parent);
-        let purged = deletions.purge(parent.unwrap_or(&self.topic)).map_or(0, |purge| {
-            let first_kept = self.first_offset_from(purge.log_offset);
-            let recorded = purge.first_offsets.get(&self.id).copied().filter(|_| parent.is_none()).unwrap_or(0);
+        let purged = purges.purge_end(parent.unwrap_or(&self.topic), self.id).map_or(0, |end| {
+            let first_kept = self.first_offset_from(end.log_offset);
+            let recorded = if parent.is_none() { end.first_offset } else { 0 };
             if first_kept > self.min_stored_offset() { first_kept } else { recorded.min(first_kept) }
         });
         self.purged.store(purged, Ordering::Relaxed);
         if parent.is_none() {
-            deletions.raise_first_offset(&self.topic, self.id, purged);
+            purges.raise_first_offset(&self.topic, self.id, purged);
         }
     }
 }

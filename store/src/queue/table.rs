@@ -25,8 +25,7 @@ pub(crate) use self::load::configured_batch_topics;
 use self::retention::RetentionIndex;
 use super::ext::QueueExt;
 use super::files::Shape;
-use super::{Queue, Shared, Storage};
-use crate::deletions::Deletions;
+use super::{PurgeRecord, Queue, Shared, Storage};
 use crate::error::StoreError;
 use crate::lmq::{LITE_PREFIX, QUEUE_ID, is_lmq};
 use crate::name_case::NameCase;
@@ -139,7 +138,7 @@ impl QueueTable {
             files_missing: AtomicBool::new(false),
             has_remote: AtomicBool::new(false),
             restore: PendingRestore::new(&options.root),
-            deletions: OnceLock::new(),
+            purges: OnceLock::new(),
             storage: Arc::new(Storage::new(&options.root.join("consumequeue"))),
         });
         QueueTable {
@@ -291,9 +290,8 @@ impl QueueTable {
     }
 
     /// Makes the queues follow the recorded purges from now on. Only the first call sets the record.
-    pub(crate) fn follow_purges(&self, deletions: &Arc<Deletions>) {
-        self.shared.deletions.get_or_init(|| Arc::clone(deletions));
-        if deletions.any_purge_after(0) {
+    pub(crate) fn follow_purges(&self, purges: Arc<dyn PurgeRecord>) {
+        if self.shared.purges.get_or_init(|| purges).has_purges() {
             let queues = self.all_in_files().into_iter().chain(self.lite.database.resident_queues(""));
             queues.for_each(|queue| queue.apply_purge());
         }

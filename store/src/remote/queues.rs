@@ -113,7 +113,7 @@ impl Store {
         }
         let Some(_change) = self.core().begin_change().filter(|_| restore.is_pending()) else { return Ok(()) };
         self.sync_all()?;
-        self.core().queues.follow_purges(&self.core().deletions);
+        self.core().queues.follow_purges(self.core().deletions.clone());
         *positions = Vec::new();
         restore.end()
     }
