@@ -31,7 +31,8 @@ use parking_lot::Mutex;
 use remoting::body::diagnostics::CONFLICTS_ENTRY;
 use remoting::body::fastjson;
 use remoting::body::kv::KvTable;
-use remoting::body::topic::DataVersion;
+use remoting::body::topic::{DataVersion, TopicConfig};
+use remoting::body::topic_move::FLAG_MOVED;
 use remoting::client::Client;
 use remoting::{Command, ResponseCode};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -236,7 +237,7 @@ impl NamesrvLink {
     pub(crate) async fn leave_route(&self, topic: &str) {
         let _turn = self.turn.lock().await;
         if !self.tables.topics.contains(topic) {
-            let no_queues = remoting::body::topic::TopicConfig::new(topic, 0, 0);
+            let no_queues = TopicConfig { topic_sys_flag: FLAG_MOVED, ..TopicConfig::new(topic, 0, 0) };
             let command = requests::register_topic(&self.tables.identity, &no_queues);
             self.servers.send(&self.servers.addresses(), &command, SHORT_TIMEOUT).await;
         }

@@ -6,6 +6,7 @@ use remoting::body::broker_member::BrokerMemberGroup;
 use remoting::body::route::QueueData;
 use remoting::body::topic::{FLAG_UNIT, FLAG_UNIT_SUB, PERM_READ, PERM_WRITE};
 use remoting::body::topic_list::TopicList;
+use remoting::body::topic_move::FLAG_MOVED;
 
 use super::topics::{BrokerQueues, Topic};
 use super::{Listener, Refused, Routes};
@@ -64,7 +65,7 @@ impl Routes {
                 break;
             }
             let broker = queue.broker_name.as_str();
-            if (queue.perm, queue.read_queue_nums, queue.write_queue_nums) == (0, 0, 0) {
+            if queue.topic_sys_flag & FLAG_MOVED != 0 && (queue.read_queue_nums, queue.write_queue_nums) == (0, 0) {
                 // The broker has deleted its part of the topic.
                 self.remove_queue(&mut members, broker, topic);
                 continue;

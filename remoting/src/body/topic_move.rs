@@ -13,7 +13,7 @@ use crate::attributes::Attributes;
 
 /// The topic attribute with the [`MoveRole`] as JSON. It is the broker's state, so no tool shows or sets it.
 pub const MOVE_ATTRIBUTE: &str = "move";
-/// This bit of a registered topic's system flags marks a source.
+/// This bit of a registered topic's system flags marks a source. One that registers no queues leaves the route.
 pub const FLAG_MOVED: i32 = 1 << 29;
 /// This bit marks a target that has not opened yet.
 pub const FLAG_AWAITS_MOVE: i32 = 1 << 30;
