@@ -174,6 +174,8 @@ fn beyond_permissions(cluster: &Cluster, order: &Value) {
     {
         assert!(finished.code == Some(1) && finished.stderr.contains("NO_PERMISSION"), "{finished:?}");
     }
-    let listed = cluster.user.run("redrive --list");
-    assert!(listed.code == Some(1) && listed.stdout.contains("unknown"), "{listed:?}");
+    let listed = cluster.user.text("redrive --list");
+    assert!(listed.contains("app-pop") && !listed.contains("other"), "{listed}");
+    let named = cluster.user.run("redrive --list -g other");
+    assert!(named.code == Some(1) && named.stdout.contains("unknown"), "{named:?}");
 }

@@ -61,6 +61,7 @@ const OWN_WORK: &[(i32, &str)] = &[
     (0, "getLiteGroupInfo -p @-chat -g @-talk"),
     (0, "getLiteClientInfo -p @-chat -g @-talk -c client"),
     (0, "triggerLiteDispatch -p @-chat -g @-talk"),
+    (0, "purge -t @-orders --force"),
     (0, "deleteSubGroup -c C1 -g @-second -r true"),
     (0, "deleteTopic -c C1 -t @-new"),
 ];
