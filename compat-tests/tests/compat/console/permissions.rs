@@ -119,7 +119,8 @@ fn a_team_with_one_prefix_takes_every_action_on_its_own_topics_and_groups() {
     let (_console, mut client) = open_console(&cluster, "");
     client.log_in(OWNER.0, OWNER.1);
     let reset_tab = "/group?name=billing&tab=reset";
-    let actions: [(&str, &str, &[(&str, &str)]); 14] = [
+    type Fields<'a> = &'a [(&'a str, &'a str)];
+    let actions: [(&str, &str, Fields); 14] = [
         ("/topics/create", "/topics/create", &[("name", "orders-new"), ("queues", "1")]),
         ("/topic?name=orders-new&tab=settings", "/topic/edit", &[("perm", "4")]),
         ("/topic/produce?name=orders", "/topic/produce", &[("body", "text")]),
