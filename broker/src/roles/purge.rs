@@ -74,6 +74,21 @@ pub(crate) fn adopt_purge(store: &Store, timer: Option<&Timer>, topic: &str, pur
     }
 }
 
+/// As [`adopt_purge`], for polled purges, which no replay of the log would bring back. They are saved before the queues show
+/// them, so a crash does not make the messages readable again.
+pub(crate) fn adopt_polled_purges(
+    store: &Store,
+    timer: Option<&Timer>,
+    purges: &[(String, Purge)],
+) -> Result<(), StoreError> {
+    let deletions = store.deletions();
+    purges.iter().for_each(|(topic, purge)| deletions.set_purge(topic, Some(purge.clone()), store.log()));
+    let saved = deletions.save();
+    // A failing disk must not keep the messages readable. The next poll saves again.
+    purges.iter().for_each(|(topic, _)| apply_purge(store, timer, topic));
+    saved
+}
+
 fn apply_purge(store: &Store, timer: Option<&Timer>, topic: &str) {
     store.apply_purge(topic);
     timer.iter().for_each(|timer| timer.count_after_purge(topic, store.deletions().start_of_topic(topic)));

@@ -34,7 +34,7 @@ use crate::produce::schedule::Schedule;
 use crate::produce::send::is_batch;
 use crate::produce::state_log::{Source, StateLog};
 use crate::produce::timer::Timer;
-use crate::roles::purge::adopt_purge;
+use crate::roles::purge::adopt_polled_purges;
 
 /// How often the timer's checkpoint is copied; also the pause after a failure.
 const TIMER_POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -420,12 +420,8 @@ impl MetadataSync {
             }
             purges => purges?,
         };
-        program::off_worker(|| {
-            for (topic, purge) in purges.into_iter().take_while(|(_, it)| it.log_offset <= self.store.dispatched()) {
-                adopt_purge(&self.store, self.timer.as_deref(), &topic, Some(purge));
-            }
-            Ok(deletions.save()?)
-        })
+        let reached = Vec::from_iter(purges.into_iter().take_while(|(_, it)| it.log_offset <= self.store.dispatched()));
+        Ok(program::off_worker(|| adopt_polled_purges(&self.store, self.timer.as_deref(), &reached))?)
     }
 
     async fn copy_groups(&self, master: &str) -> Result<(), SyncError> {
