@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use store::clock::now_millis;
-use store::deletions::Purge;
 use store::queue::Bound;
 use store::record::RecordView;
 use store::{All, Queue, ReadError, ReadRequest, ReadResult, Store, StoreError};
@@ -66,30 +65,8 @@ impl PurgePlan {
     }
 }
 
-/// Takes the master's purge of a topic over, on a replica.
-pub(crate) fn adopt_purge(store: &Store, timer: Option<&Timer>, topic: &str, purge: Option<Purge>) {
-    if store.deletions().purge(topic) != purge {
-        store.deletions().set_purge(topic, purge, store.log());
-        apply_purge(store, timer, topic);
-    }
-}
-
-/// As [`adopt_purge`], for polled purges, which no replay of the log would bring back. They are saved before the queues show
-/// them, so a crash does not make the messages readable again.
-pub(crate) fn adopt_polled_purges(
-    store: &Store,
-    timer: Option<&Timer>,
-    purges: &[(String, Purge)],
-) -> Result<(), StoreError> {
-    let deletions = store.deletions();
-    purges.iter().for_each(|(topic, purge)| deletions.set_purge(topic, Some(purge.clone()), store.log()));
-    let saved = deletions.save();
-    // A failing disk must not keep the messages readable. The next poll saves again.
-    purges.iter().for_each(|(topic, _)| apply_purge(store, timer, topic));
-    saved
-}
-
-fn apply_purge(store: &Store, timer: Option<&Timer>, topic: &str) {
+/// Makes a topic's queues and the timer's counts follow its recorded purge.
+pub(crate) fn apply_purge(store: &Store, timer: Option<&Timer>, topic: &str) {
     store.apply_purge(topic);
     timer.iter().for_each(|timer| timer.count_after_purge(topic, store.deletions().start_of_topic(topic)));
 }

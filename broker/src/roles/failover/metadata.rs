@@ -34,7 +34,7 @@ use crate::produce::schedule::Schedule;
 use crate::produce::send::is_batch;
 use crate::produce::state_log::{Source, StateLog};
 use crate::produce::timer::Timer;
-use crate::roles::purge::adopt_polled_purges;
+use crate::roles::purge::apply_purge;
 
 /// How often the timer's checkpoint is copied; also the pause after a failure.
 const TIMER_POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -421,7 +421,14 @@ impl MetadataSync {
             purges => purges?,
         };
         let reached = Vec::from_iter(purges.into_iter().take_while(|(_, it)| it.log_offset <= self.store.dispatched()));
-        Ok(program::off_worker(|| adopt_polled_purges(&self.store, self.timer.as_deref(), &reached))?)
+        program::off_worker(|| {
+            reached.iter().for_each(|(topic, purge)| deletions.set_purge(topic, Some(purge.clone()), self.store.log()));
+            // No replay of the log brings a polled purge back after a crash, so the queues follow only after the save.
+            let saved = deletions.save();
+            // A failing disk must not keep the messages readable. The next poll saves again.
+            reached.iter().for_each(|(topic, _)| apply_purge(&self.store, self.timer.as_deref(), topic));
+            Ok(saved?)
+        })
     }
 
     async fn copy_groups(&self, master: &str) -> Result<(), SyncError> {

@@ -5,7 +5,7 @@
 use store::StoreError;
 
 use crate::produce::state_log::{ApplyError, Collected, Entries, Section, Value};
-use crate::roles::purge::{Purger, adopt_purge};
+use crate::roles::purge::{Purger, apply_purge};
 
 pub(crate) struct PurgesSection(Purger);
 
@@ -28,7 +28,12 @@ impl Section for PurgesSection {
     }
 
     fn apply(&self, topic: &str, value: Option<Value<'_>>, _: Collected) -> Result<(), ApplyError> {
-        adopt_purge(&self.0.store, self.0.timer.as_deref(), topic, value.map(Value::parse).transpose()?);
+        let Purger { store, timer, .. } = &self.0;
+        let purge = value.map(Value::parse).transpose()?;
+        if store.deletions().purge(topic) != purge {
+            store.deletions().set_purge(topic, purge, store.log());
+            apply_purge(store, timer.as_deref(), topic);
+        }
         Ok(())
     }
 
