@@ -1,8 +1,8 @@
 //! Saves the bodies of queried messages where Java does, unless another user could control that directory.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use admin::messages::Message;
@@ -30,8 +30,9 @@ fn save_in(root: &Path, name: &str, body: &[u8]) -> io::Result<PathBuf> {
     }
     let path = directory.join(name);
     // An old file or a link is replaced, not written through.
-    let _ = fs::remove_file(&path);
-    File::options().write(true).create_new(true).mode(0o600).open(&path)?.write_all(body)?;
+    let mut file = tempfile::NamedTempFile::new_in(&directory)?;
+    file.write_all(body)?;
+    file.persist(&path)?;
     Ok(path)
 }
 
@@ -49,6 +50,15 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
+
+    #[test]
+    fn commands_can_save_the_same_message_at_once() {
+        let root = tempfile::tempdir().unwrap();
+        let save = || {
+            (0..200).for_each(|_| assert_eq!(fs::read(save_in(root.path(), "7F", b"body").unwrap()).unwrap(), b"body"))
+        };
+        std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(save))));
+    }
 
     #[test]
     fn neither_links_nor_ids_redirect_a_body() {
