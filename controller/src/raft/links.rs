@@ -15,7 +15,7 @@ use thiserror::Error;
 use super::Member;
 use super::member_keys::MemberKey;
 use super::messages::{Answer, Envelope, Message, accepted};
-use super::types::{by_number, sorted_ids};
+use super::types::{Membership, by_number, sorted_ids};
 
 /// A message has at least this time, even if its sender waits for less, so that a slow connection is opened only once.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,8 +59,8 @@ pub(crate) struct Links {
     transport: Arc<dyn Transport>,
     /// The members as configured.
     configured: BTreeMap<u64, Member>,
-    /// The members as stored at the start.
-    stored: BTreeMap<u64, Member>,
+    /// The address that the group had stored for each member when this process first learned of that member.
+    first_addresses: Mutex<BTreeMap<u64, String>>,
     /// How many messages in a row each member has not answered.
     unanswered: Mutex<BTreeMap<u64, u32>>,
     /// The members that others have named. The leader may be missing in the configuration of a new member.
@@ -71,16 +71,25 @@ pub(crate) struct Links {
 
 impl Links {
     /// Creates the links of the member `me`.
-    pub(crate) fn new(
-        group: String,
-        me: MemberKey,
-        transport: Arc<dyn Transport>,
-        configured: &[Member],
-        stored: &[Member],
-    ) -> Links {
-        let (configured, stored) = (by_number(configured), by_number(stored));
-        let (unanswered, named, keys) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Links { group, me, transport, configured, stored, unanswered, named, keys }
+    pub(crate) fn new(group: String, me: MemberKey, transport: Arc<dyn Transport>, configured: &[Member]) -> Links {
+        Links {
+            group,
+            me,
+            transport,
+            configured: by_number(configured),
+            first_addresses: Mutex::default(),
+            unanswered: Mutex::default(),
+            named: Mutex::default(),
+            keys: Mutex::default(),
+        }
+    }
+
+    /// Notes the members that the group has stored, so that [`Links::locate`] recognizes a later change of an address.
+    pub(crate) fn note_stored(&self, membership: &Membership) {
+        let mut first_addresses = self.first_addresses.lock();
+        for (number, member) in membership.nodes() {
+            first_addresses.entry(*number).or_insert_with(|| member.addr.clone());
+        }
     }
 
     /// Notes members that another one has named.
@@ -136,7 +145,7 @@ impl Links {
     /// Returns where a member is reached. The configuration may be newer than what the group has stored, unless the
     /// address was changed since the start.
     pub(crate) fn locate(&self, number: u64, member: &Member) -> Member {
-        let changed = self.stored.get(&number).is_some_and(|stored| stored.addr != member.addr);
+        let changed = self.first_addresses.lock().get(&number).is_some_and(|first| *first != member.addr);
         self.configured.get(&number).filter(|_| !changed).unwrap_or(member).clone()
     }
 

@@ -116,8 +116,8 @@ impl<M: Machine> Node<M> {
         let database = Arc::new(database.map_err(unusable)?);
         let (log, state, stored) = load(&database, machine).await.map_err(damaged)?;
         let applied = state.applied();
-        let known: Vec<Member> = stored.nodes().map(|(_, member)| member.clone()).collect();
-        let links = Arc::new(Links::new(group.clone(), MemberKey::new(number(&self_id))?, transport, &members, &known));
+        let links = Arc::new(Links::new(group.clone(), MemberKey::new(number(&self_id))?, transport, &members));
+        links.note_stored(&stored);
         let (configured, stored) = (links.ids(), sorted_ids(&voters(&stored)));
         if !stored.is_empty() && stored != configured {
             let answers = members::ask(&links, links.others(), CONNECT_TIMEOUT).await;
@@ -347,6 +347,7 @@ impl<M: Machine> Node<M> {
     async fn watch(&self) {
         let mut metrics = self.0.raft.metrics();
         while metrics.changed().await.is_ok() {
+            self.0.links.note_stored(metrics.borrow_watched().membership_config.membership());
             self.follow_leader();
             if metrics.borrow_watched().membership_config.membership().get_joint_config().len() > 1 {
                 let node = self.clone();

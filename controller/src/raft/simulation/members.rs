@@ -83,6 +83,27 @@ fn the_leader_itself_is_replaced() {
 }
 
 #[test]
+fn members_that_have_never_restarted_follow_a_new_address() {
+    run(2, async |seed| {
+        let mut group = Group::start_in(seed, 3, 0).await;
+        let lost = member(2);
+        group.power_off(&lost).await;
+        group.disks.remove(&lost.id);
+        group.write().await;
+        let moved = Member { addr: "elsewhere".to_owned(), ..lost };
+        group.members[2] = moved.clone();
+        let leader = group.leader().await;
+        leader.replace_member(&moved.id, moved.clone()).await.unwrap();
+        group.heal().await;
+        assert!(group.nodes().iter().all(|node| node.members() == group.members));
+        // The next leader needs the vote of the moved member.
+        group.power_off(leader.member()).await;
+        group.write().await;
+        group.stop().await;
+    });
+}
+
+#[test]
 fn members_are_replaced_one_at_a_time() {
     run(2, async |seed| {
         let mut group = Group::start_in(seed, 3, 0).await;
