@@ -190,9 +190,7 @@ impl Puller {
     pub(super) fn note_pull(&self, request: &Request<'_>, checked: &Checked, next: i64) {
         let pulls = &checked.group_pulls.state;
         self.tables.offsets.record_pull(pulls, request.queue_id, next, || {
-            if self.tables.offsets.query(request.group, request.topic, request.queue_id).is_none()
-                && self.consumers.subscription(request.group, request.topic).is_some()
-            {
+            if self.tables.offsets.query(request.group, request.topic, request.queue_id).is_none() {
                 pulls.first_offsets.lock().insert(request.queue_id, request.offset.min(next));
             }
             if let Some(queue) = &checked.queue {

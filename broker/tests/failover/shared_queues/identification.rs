@@ -173,6 +173,28 @@ async fn a_subclass_of_version_4_shares_before_its_first_heartbeat() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_group_keeps_the_messages_of_an_ordinary_pull_before_the_first_heartbeat() {
+    let cluster = start(Cluster::builder()).await;
+    let master = cluster.client(0);
+    alter(&master, ORDINARY).await;
+    send(&master, 0..4).await;
+    let mut hanging = Member::new("hanging", TestClient::new(cluster.addr(0)), concurrent());
+    eventually(async || {
+        hanging.caches.entry(FIRST).or_default().commit = -1;
+        hanging.pull(FIRST).await == bodies(0..4)
+    })
+    .await;
+    alter(&master, SHARED).await;
+    // Its rebalance makes the broker ask for its kind, although the group has no registered member.
+    assert!(hanging.client.members(GROUP).await.is_err());
+    send(&master, 4..8).await;
+    eventually(async || hanging.pull(FIRST).await == bodies(0..8)).await;
+    drop(hanging);
+    let mut successor = super::join(&cluster, "successor").await;
+    assert_eq!(super::consume_rest(&master, &mut successor, FIRST).await, bodies(0..8));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_vip_connection_belongs_to_the_member_that_pulls() {
     let cluster = start(Cluster::builder()).await;
     send(&cluster.client(0), 0..4).await;
