@@ -1,11 +1,12 @@
-//! A cluster with many replica groups. Its processes need the whole machine, so `.config/nextest.toml` runs it alone.
+//! A cluster with many masters. Its processes need the whole machine, so `.config/nextest.toml` runs it alone.
 
 use std::collections::BTreeMap;
 
 use grpc::proto::Code;
+use serde_json::json;
 use test_cluster::requests::create_topic;
 use test_cluster::sdk::{ack, body, code, connect, fifo_message, receive, receive_request, try_send};
-use test_cluster::{Cluster, Fault};
+use test_cluster::{Cluster, Fault, Proxy};
 
 const GROUPS: usize = 64;
 const KEYS: usize = 4 * GROUPS;
@@ -16,9 +17,26 @@ syncBrokerMetadataPeriod=5000
 timerPrecisionMs=1000
 reviveInterval=1000";
 
+/// Starts the masters, and a replica of the last one. Twice as many unoptimized brokers would keep two cores busy, and starve
+/// the controller.
+async fn start_cluster() -> Cluster {
+    let builder = Cluster::builder().masters(GROUPS).replicas(2).controllers(1);
+    let mut cluster = builder.keys(DEFAULT_PERIODS).key("minInSyncReplicas", 1).without_starting_brokers().await;
+    for group in cluster.groups() {
+        let running = if group == GROUPS - 1 { 2 } else { 1 };
+        for broker in cluster.members(group).take(running) {
+            cluster.broker(broker).spawn();
+        }
+    }
+    for group in cluster.groups() {
+        cluster.wait_until_group_in_sync(group).await;
+    }
+    cluster
+}
+
 /// Sends one message of each key through the proxy. Its body has the key and the round.
-async fn send_round(cluster: &mut Cluster, round: usize) {
-    let producer = connect(cluster.proxy(0).grpc_addr(), "producer").await;
+async fn send_round(cluster: &Cluster, proxy: &Proxy, round: usize) {
+    let producer = connect(proxy.grpc_addr(), "producer").await;
     for key in (0..KEYS).map(|key| format!("key-{key}")) {
         let send = async || {
             let response = try_send(&producer, fifo_message("T", &key, &format!("{key} {round}"))).await;
@@ -31,13 +49,13 @@ async fn send_round(cluster: &mut Cluster, round: usize) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn sixty_four_masters_keep_the_order_across_a_failover_and_serve_a_new_group() {
-    let builder = Cluster::builder().masters(GROUPS).replicas(2).controllers(1).proxies(1);
-    let mut cluster = builder.keys(DEFAULT_PERIODS).key("minInSyncReplicas", 1).start().await;
+    let mut cluster = start_cluster().await;
+    let proxy = cluster.start_proxy(json!({})).await;
     cluster.create_topic(create_topic("T", 1).field("attributes", "+message.type=FIFO"), cluster.groups()).await;
-    send_round(&mut cluster, 0).await;
+    send_round(&cluster, &proxy, 0).await;
     let last = GROUPS - 1;
     let failover = cluster.fail_over_group(last, Fault::Kill).await;
-    send_round(&mut cluster, 1).await;
+    send_round(&cluster, &proxy, 1).await;
 
     let name = format!("bk{GROUPS}");
     let doctor = async || Some(cluster.mqadmin().run("doctor").await.stdout).filter(|report| report.contains(&name));
@@ -48,7 +66,7 @@ async fn sixty_four_masters_keep_the_order_across_a_failover_and_serve_a_new_gro
 
     cluster.mqadmin().ok("updateSubGroup -c C1 -g G -o true").await;
     cluster.mqadmin().ok("resetOffsetByTime -g G -t T -s 1").await;
-    let consumer = connect(cluster.proxy(0).grpc_addr(), "consumer").await;
+    let consumer = connect(proxy.grpc_addr(), "consumer").await;
     let mut deliveries = BTreeMap::<String, Vec<(usize, String)>>::new();
     for group in cluster.groups() {
         let mut unread = cluster.client(cluster.master_of(group).await).max_offset("T", 0).await;
