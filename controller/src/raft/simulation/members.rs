@@ -95,7 +95,13 @@ fn members_that_have_never_restarted_follow_a_new_address() {
         let leader = group.leader().await;
         leader.replace_member(&moved.id, moved.clone()).await.unwrap();
         group.heal().await;
-        assert!(group.nodes().iter().all(|node| node.members() == group.members));
+        // The moved member can have all data before it is a voter again.
+        let agreed = async {
+            while group.nodes().iter().any(|node| node.members() != group.members) {
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(STUCK, agreed).await.expect("the members know different addresses");
         // The next leader needs the vote of the moved member.
         group.power_off(leader.member()).await;
         group.write().await;
