@@ -96,12 +96,8 @@ fn members_that_have_never_restarted_follow_a_new_address() {
         leader.replace_member(&moved.id, moved.clone()).await.unwrap();
         group.heal().await;
         // The moved member can have all data before it is a voter again.
-        let agreed = async {
-            while group.nodes().iter().any(|node| node.members() != group.members) {
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        timeout(STUCK, agreed).await.expect("the members know different addresses");
+        let agreed = poll(async || group.nodes().iter().all(|node| node.members() == group.members).then_some(()));
+        agreed.await.expect("the members know different addresses");
         // The next leader needs the vote of the moved member.
         group.power_off(leader.member()).await;
         group.write().await;

@@ -25,6 +25,19 @@ use super::{Machine, Member, Node, Options, StartError, Times};
 /// A group without a leader for so long is stuck.
 const STUCK: Duration = Duration::from_secs(60);
 
+/// Repeats a query until it has a result. It returns `None` if the group is stuck.
+async fn poll<T>(query: impl AsyncFn() -> Option<T>) -> Option<T> {
+    let result = async {
+        loop {
+            if let Some(result) = query().await {
+                return result;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(STUCK, result).await.ok()
+}
+
 /// Keeps all commands in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Journal(Vec<u32>);
@@ -171,17 +184,15 @@ impl Group {
 
     /// Returns a member that is the leader for certain.
     async fn leader(&self) -> Node<Journal> {
-        let found = async {
-            loop {
-                for node in self.nodes() {
-                    if node.is_leader() && node.confirm_leader().await.is_ok() {
-                        return node;
-                    }
+        let found = poll(async || {
+            for node in self.nodes() {
+                if node.is_leader() && node.confirm_leader().await.is_ok() {
+                    return Some(node);
                 }
-                sleep(Duration::from_millis(50)).await;
             }
-        };
-        timeout(STUCK, found).await.unwrap_or_else(|_| {
+            None
+        });
+        found.await.unwrap_or_else(|| {
             let describe =
                 |node: &Node<Journal>| format!("{:?} {}", node.status(), *node.0.raft.metrics().borrow_watched());
             panic!("no leader: {:#?}", Vec::from_iter(self.nodes().iter().map(describe)))
@@ -213,16 +224,12 @@ impl Group {
             }
         }
         self.write().await;
-        let equal = async {
-            loop {
-                let journals: Vec<Journal> = self.nodes().iter().map(|node| node.read(Journal::clone)).collect();
-                if journals.iter().all(|journal| *journal == journals[0] && journal.0.contains(&self.next)) {
-                    return journals[0].clone();
-                }
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        let journal = timeout(STUCK, equal).await.expect("the members differ");
+        let equal = poll(async || {
+            let journals: Vec<Journal> = self.nodes().iter().map(|node| node.read(Journal::clone)).collect();
+            let is_equal = journals.iter().all(|journal| *journal == journals[0] && journal.0.contains(&self.next));
+            is_equal.then(|| journals[0].clone())
+        });
+        let journal = equal.await.expect("the members differ");
         let applied: BTreeSet<u32> = journal.0.iter().copied().collect();
         let lost: Vec<_> = self.acknowledged.iter().filter(|command| !applied.contains(command)).collect();
         assert!(lost.is_empty(), "lost: {lost:?}");
