@@ -32,6 +32,8 @@ use self::run::{Outcome, Run};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A name server, three brokers and a proxy.
 const JAVA_SERVERS: usize = 5;
+/// A test with a dozen client JVMs takes the permits of this many Java servers, so that it does not starve other tests.
+const PERMITS_OF_MANY_CLIENTS: usize = 2;
 
 /// Runs a test against each implementation. The runs mostly wait for the clients' timers, so they run at the same time.
 fn on_each_implementation<T: Send>(test: impl AsyncFn(ServerKind) -> T + Sync) -> Vec<(ServerKind, T)> {
@@ -72,6 +74,7 @@ fn no_group_skips_a_message() {
 #[test]
 #[ignore = "slow"]
 fn no_group_skips_a_message_while_its_mode_changes() {
+    let _permits = java_servers(PERMITS_OF_MANY_CLIENTS);
     let plan = Plan::from_environment().with_mode_changes();
     println!("{plan:?}");
     let kind = ServerKind::FerroMq;

@@ -15,14 +15,14 @@ mod traffic;
 
 use std::sync::Mutex;
 
-use compat_tests::harness::ServerKind;
+use compat_tests::harness::{ServerKind, java_servers};
 use test_support::block_on;
 
 use self::ledger::Side;
 use self::plan::Plan;
 use self::run::{Outcome, Run};
 use super::member::Client;
-use super::{log_directory, report};
+use super::{PERMITS_OF_MANY_CLIENTS, log_directory, report};
 
 const DEFAULT_RUNS: &str = "cases,0..6";
 const JOBS_PER_CORE: usize = 2;
@@ -30,6 +30,7 @@ const JOBS_PER_CORE: usize = 2;
 #[test]
 #[ignore = "slow"]
 fn shared_queues_are_never_worse() {
+    let _permits = java_servers(PERMITS_OF_MANY_CLIENTS);
     for client in [Client::V4_9, Client::V5_5, Client::Go] {
         client.build();
     }
