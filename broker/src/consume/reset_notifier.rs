@@ -188,16 +188,6 @@ impl ConsumerSettings {
     }
 }
 
-impl CacheState {
-    /// Returns the first offset and the number of messages. An orderly listener that retries moves messages between both
-    /// parts of the cache, which changes neither.
-    fn extent(self) -> (i64, i64) {
-        let is_processing = self.transaction_msg_count > 0;
-        let first = if is_processing { self.transaction_msg_min_offset } else { self.cached_msg_min_offset };
-        (first, self.cached_msg_count.saturating_add(self.transaction_msg_count))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

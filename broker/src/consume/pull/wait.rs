@@ -190,11 +190,10 @@ impl Puller {
     pub(super) fn note_pull(&self, request: &Request<'_>, checked: &Checked, next: i64) {
         let pulls = &checked.group_pulls.state;
         self.tables.offsets.record_pull(pulls, request.queue_id, next, || {
-            if self.tables.offsets.query(request.group, request.topic, request.queue_id).is_none() {
-                pulls.first_offsets.lock().insert(request.queue_id, request.offset.min(next));
-            }
+            let start = request.offset.min(next);
+            self.tables.offsets.record_member_start(request.group, request.topic, request.queue_id, start);
             if let Some(queue) = &checked.queue {
-                self.check_first_pull(request.group, &request.client.address, queue, request.offset.min(next));
+                self.check_first_pull(request.group, &request.client.address, queue, start);
                 self.commit_first_pull(request, &checked.topic, queue);
             }
         });

@@ -386,6 +386,13 @@ impl Offsets {
         }
     }
 
+    /// Records that a member has begun to read a queue at an offset, unless its group has an offset there.
+    pub(crate) fn record_member_start(&self, group: &str, topic: &str, queue_id: i32, offset: i64) {
+        if self.query(group, topic, queue_id).is_none() {
+            self.pulls_or_create(group, topic).lower_first_offset(queue_id, offset);
+        }
+    }
+
     /// The pulls of a group from a topic since startup.
     pub(crate) fn pulls(&self, group: &str, topic: &str) -> Option<Arc<PullState>> {
         self.pulled.get(group, topic)

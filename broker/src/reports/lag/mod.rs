@@ -183,7 +183,7 @@ impl ConsumerLag {
             _ if committed.is_some() || has_begun() => committed.unwrap_or(min),
             // A push consumer commits nothing while it hangs in its first messages.
             Some(_) if members.as_ref().is_some_and(|it| it.consume_type == Some(ConsumeType::Passively)) => {
-                pulls.as_ref()?.first_offsets.lock().get(&queue.id()).copied().or(pulled)?
+                pulls.as_ref()?.first_offset(queue.id()).or(pulled)?
             }
             Some(_) => pulled?,
             None => return None,

@@ -185,13 +185,38 @@ async fn a_new_group_keeps_the_messages_of_an_ordinary_pull_before_the_first_hea
     })
     .await;
     alter(&master, SHARED).await;
-    // Its rebalance makes the broker ask for its kind, although the group has no registered member.
+    // The member's rebalance makes the broker ask for its kind, although the group has no registered member.
     assert!(hanging.client.members(GROUP).await.is_err());
     send(&master, 4..8).await;
     eventually(async || hanging.pull(FIRST).await == bodies(0..8)).await;
     drop(hanging);
     let mut successor = super::join(&cluster, "successor").await;
     assert_eq!(super::consume_rest(&master, &mut successor, FIRST).await, bodies(0..8));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_group_keeps_the_messages_that_it_has_pulled_before_a_restart() {
+    let mut cluster = start(Cluster::builder()).await;
+    alter(&cluster.client(0), ORDINARY).await;
+    send(&cluster.client(0), 0..6).await;
+    // The member has chosen its start by a timestamp.
+    let mut hanging = Member::new("hanging", TestClient::new(cluster.addr(0)), concurrent());
+    let cache = hanging.caches.entry(FIRST).or_default();
+    cache.next = 2;
+    cache.commit = -1;
+    eventually(async || hanging.pull(FIRST).await == bodies(2..6)).await;
+    hanging.heartbeat().await.unwrap();
+    let progress = cluster.mqadmin().ok("consumerProgress -g G -t T").await.stdout;
+    assert!(progress.contains("Consume Diff Total: 4"), "{progress}");
+    alter(&cluster.client(0), SHARED).await;
+    cluster.broker(0).restart().await;
+    let master = cluster.client(0);
+    hanging.reconnect(TestClient::new(cluster.addr(0)));
+    send(&master, 6..8).await;
+    eventually(async || hanging.pull(FIRST).await == bodies(2..8)).await;
+    drop(hanging);
+    let mut successor = super::join(&cluster, "successor").await;
+    assert_eq!(super::consume_rest(&master, &mut successor, FIRST).await, bodies(2..8));
 }
 
 #[tokio::test(flavor = "multi_thread")]

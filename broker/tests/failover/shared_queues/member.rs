@@ -111,7 +111,8 @@ impl Member {
     pub(crate) fn update_report(&mut self) {
         let queues = self.caches.iter().map(|((topic, id), cache)| {
             let key = json!({"brokerName": requests::BROKER_NAME, "queueId": id, "topic": topic});
-            format!("{key}:{}", json!({"cachedMsgCount": cache.messages.len()}))
+            let first = cache.messages.keys().next().unwrap_or(&0);
+            format!("{key}:{}", json!({"cachedMsgCount": cache.messages.len(), "cachedMsgMinOffset": first}))
         });
         let (queues, properties, subscriptions) =
             (Vec::from_iter(queues).join(","), &self.report, self.subscription_set());

@@ -80,6 +80,14 @@ impl Report {
         let bytes = size_of::<Report>() + info.as_ref().map_or(0, RunningInfo::heap_size);
         Some(Report { asked_at, info, _memory: MEMBERS.try_reserve(bytes, Priority::of_size(bytes)).ok()? })
     }
+
+    /// Returns the topic, the queue id and the state of each cache that the client still uses for a broker.
+    pub(crate) fn caches_of(&self, broker_name: &str) -> impl Iterator<Item = (&str, i32, &CacheState)> {
+        self.info.iter().flat_map(|info| &info.caches).filter_map(move |(ObjectKey(queue), cache)| {
+            let is_used = queue.broker_name.as_deref() == Some(broker_name) && !cache.is_dropped;
+            Some((queue.topic.as_deref().filter(|_| is_used)?, queue.queue_id, cache))
+        })
+    }
 }
 
 impl RunningInfo {
@@ -90,6 +98,16 @@ impl RunningInfo {
         let texts: usize = names.chain(settings).flatten().map(String::len).sum();
         // The nodes of a tree can be half empty.
         subscriptions + texts + 2 * self.caches.len() * size_of::<(MessageQueue, CacheState)>()
+    }
+}
+
+impl CacheState {
+    /// Returns the first offset and the number of messages. An orderly listener that retries moves messages between both
+    /// parts of the cache, which changes neither.
+    pub(crate) fn extent(self) -> (i64, i64) {
+        let is_processing = self.transaction_msg_count > 0;
+        let first = if is_processing { self.transaction_msg_min_offset } else { self.cached_msg_min_offset };
+        (first, self.cached_msg_count.saturating_add(self.transaction_msg_count))
     }
 }
 

@@ -199,14 +199,13 @@ impl Puller {
     /// Records that the group reads the queue, as an ordinary pull does. So a topic that is created again starts at its first
     /// message, and a new group starts where its first member has chosen to.
     fn note_first_pull(&self, pull: &GroupPull<'_>, committed: Option<i64>) {
-        let (pulls, Request { queue_id, offset, .. }) = (&pull.checked.group_pulls.state, *pull.request);
+        let Request { group, topic, queue_id, offset, .. } = *pull.request;
+        let pulls = &pull.checked.group_pulls.state;
         if pulls.offsets.lock().contains_key(&queue_id) {
             return;
         }
         self.tables.offsets.record_pull(pulls, queue_id, committed.unwrap_or(offset).min(offset), || {
-            if committed.is_none() {
-                pulls.first_offsets.lock().insert(queue_id, offset);
-            }
+            self.tables.offsets.record_member_start(group, topic, queue_id, offset);
         });
     }
 
@@ -217,7 +216,7 @@ impl Puller {
         if self.tables.offsets.has_reuse(group, topic, queue_id) || pull.commit().is_none() && wants_all() {
             return 0;
         }
-        let first_pull = pull.checked.group_pulls.state.first_offsets.lock().get(&queue_id).copied();
+        let first_pull = pull.checked.group_pulls.state.first_offset(queue_id);
         first_pull.into_iter().chain(pull.commit()).fold(offset, i64::min)
     }
 

@@ -86,8 +86,8 @@ impl RequestSubscription {
 #[derive(Debug)]
 pub(crate) struct PullState {
     pub(crate) offsets: Arc<Pulled>,
-    /// The offset at which a member began in each queue in which its group had no offset.
-    pub(crate) first_offsets: Mutex<BTreeMap<i32, i64>>,
+    /// The lowest offset at which a member began in each queue in which its group had no offset.
+    first_offsets: Mutex<BTreeMap<i32, i64>>,
     pub(crate) subscription: RequestSubscription,
     /// The time of the latest pull of a shared queue, in ms since the epoch.
     shared_at: AtomicI64,
@@ -107,6 +107,15 @@ impl PullState {
             pair_bytes,
             memory,
         }
+    }
+
+    /// Returns where the group's members began, if the group had no offset in the queue then.
+    pub(crate) fn first_offset(&self, queue_id: i32) -> Option<i64> {
+        self.first_offsets.lock().get(&queue_id).copied()
+    }
+
+    pub(super) fn lower_first_offset(&self, queue_id: i32, offset: i64) {
+        self.first_offsets.lock().entry(queue_id).and_modify(|first| *first = offset.min(*first)).or_insert(offset);
     }
 
     pub(crate) fn note_shared_pull(&self, now: i64) {

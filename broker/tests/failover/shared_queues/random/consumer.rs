@@ -568,8 +568,11 @@ impl Consumer {
         let state = self.state.borrow();
         let queues = state.caches.iter().map(|(queue @ (topic, id), cache)| {
             let key = json!({"brokerName": BROKER_NAME, "queueId": id, "topic": self.group.topics[*topic]});
-            let (commit, count) = (state.offsets.get(queue).unwrap_or(&-1), cache.borrow().messages.len());
-            format!("{key}:{}", json!({"commitOffset": commit, "cachedMsgCount": count}))
+            let commit = state.offsets.get(queue).unwrap_or(&-1);
+            let messages = &cache.borrow().messages;
+            let first = messages.keys().next().unwrap_or(&0);
+            let sizes = json!({"commitOffset": commit, "cachedMsgCount": messages.len(), "cachedMsgMinOffset": first});
+            format!("{key}:{sizes}")
         });
         let (queues, subscriptions) = (Vec::from_iter(queues).join(","), self.subscriptions());
         format!(r#"{{"mqTable":{{{queues}}},"properties":{properties},"subscriptionSet":{subscriptions}}}"#)

@@ -6,8 +6,6 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use remoting::body::fastjson::ObjectKey;
-
 use super::{ConsumedQueue, Member, SharedGroups};
 use crate::access::clients::Report;
 use crate::consume::pop::shared::timing::{MAX_QUESTION_INTERVAL, STALL_BACKOFF_DIVISOR};
@@ -29,13 +27,9 @@ impl SharedGroups {
     }
 
     fn take_cache_sizes(&self, member: &Member, group: &str, report: &Report) {
-        for (ObjectKey(queue), cache) in report.info.iter().flat_map(|info| &info.caches) {
-            if queue.broker_name.as_deref() == Some(&self.tables.identity.name)
-                && !cache.is_dropped
-                && let Some(topic) = &queue.topic
-                && let Ok(size) = usize::try_from(cache.cached_msg_count)
-            {
-                let place = ConsumedQueue { group, topic, queue_id: queue.queue_id };
+        for (topic, queue_id, cache) in report.caches_of(&self.tables.identity.name) {
+            if let Ok(size) = usize::try_from(cache.cached_msg_count) {
+                let place = ConsumedQueue { group, topic, queue_id };
                 member.queues.note_cache_size(&self.popper, place, size, report.asked_at);
             }
         }

@@ -135,12 +135,24 @@ impl SharedGroups {
         }
         let has_heartbeat = self.consumers.has_subscriptions(group, &member.conn);
         let model = self.consumers.find(group, "").filter(|_| has_heartbeat).and_then(|found| found.message_model);
+        self.record_cached_starts(group, report);
         let Some(report) = MemberReport::read(report, group, model) else { return };
         if !has_heartbeat && let Some(table) = self.table.write().get_mut(group) {
             // The other members must know its filters before it can pull.
             table.reported.add(&report.subscriptions);
         }
         _ = member.report.set(report);
+    }
+
+    /// Records where a member's unfinished messages begin. A member commits nothing until it has finished one, so after a restart
+    /// or a failover only its report shows where its group has started.
+    fn record_cached_starts(&self, group: &str, report: &Report) {
+        for (topic, queue_id, cache) in report.caches_of(&self.tables.identity.name) {
+            let (first, count) = cache.extent();
+            if count > 0 && self.popper.stored_queue(topic, queue_id).is_some() {
+                self.tables.offsets.record_member_start(group, topic, queue_id, first);
+            }
+        }
     }
 }
 

@@ -107,8 +107,7 @@ impl SkipSearch {
 
     /// Returns the group's offset. A push consumer commits none while it hangs in its first message.
     pub(super) fn position(&self, group: &str, queue: &Queue) -> Option<i64> {
-        let first_pull =
-            || self.tables.offsets.pulls(group, queue.topic())?.first_offsets.lock().get(&queue.id()).copied();
+        let first_pull = || self.tables.offsets.pulls(group, queue.topic())?.first_offset(queue.id());
         let position = self.tables.offsets.query(group, queue.topic(), queue.id()).filter(|offset| *offset >= 0);
         position.or_else(first_pull)
     }
