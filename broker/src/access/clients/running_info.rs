@@ -6,11 +6,14 @@
 //! after each timeout.
 //!
 //! Such a client is therefore asked only when its pulls have had the time to give each queue an offset; [`may_block`] is that
-//! rule. A question stays open when those who wait for it give up, and no second one is sent meanwhile.
+//! rule. A question stays open when those who wait for it give up, and no second one is sent meanwhile. A client that has not
+//! responded in time is asked again only on a connection that has lasted.
 
 mod report;
+mod silent_clients;
 
 use std::collections::HashMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,6 +25,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 pub(crate) use self::report::{CacheState, ConsumerSettings, Report, RunningInfo};
+use self::silent_clients::{ConsumerIdentity, SilentClients};
 use super::Consumers;
 use crate::base::limits::{self, LimitExceeded, MEMBERS, Priority, Reservation};
 
@@ -89,9 +93,12 @@ pub(crate) enum ObservedPulls {
     Rejected,
 }
 
-/// The latest question to the consumer of each connection and group.
 #[derive(Default)]
-pub(super) struct RunningInfos(Mutex<HashMap<(u64, Box<str>), Entry>>);
+pub(super) struct RunningInfos {
+    /// The latest question to the consumer of each connection and group.
+    entries: Mutex<HashMap<(u64, Box<str>), Entry>>,
+    silent_clients: Arc<SilentClients>,
+}
 
 struct Entry {
     question: Question,
@@ -122,23 +129,26 @@ impl Consumers {
     ) -> Result<Option<Question>, LimitExceeded> {
         let Respondent { conn, group, threading, pulls } = respondent;
         let since_chosen_start = self.chose_start_at(group).map(|time| time.elapsed());
+        let RunningInfos { entries, silent_clients } = &self.running_infos;
         let client_id = self.client_id_on(group, conn);
+        let consumer = ConsumerIdentity { group: group.into(), host: conn.client().ip(), client_id };
         let key = (conn.id(), group.into());
-        let mut entries = self.running_infos.0.lock();
+        let mut entries = entries.lock();
         let known = entries.get(&key);
         if let Some(Entry { question, .. }) = known
             && (question.is_open() || question.asked_at >= oldest)
         {
             return Ok(Some(question.clone()));
         }
-        if may_block(threading, pulls, conn.age(), since_chosen_start) {
+        let blocks_with = |pulls| may_block(threading, pulls, conn.age(), since_chosen_start);
+        // The requests on this connection do not show which queue has blocked a silent client.
+        if silent_clients.recognize(&consumer) && blocks_with(ObservedPulls::Unknown) || blocks_with(pulls) {
             return Ok(None);
         }
-        // Only a heartbeat has the client id. Java's client needs the field, but ignores its value.
-        let client_id = client_id.as_deref().unwrap_or("unknown");
-        let _memory = MEMBERS.try_reserve(ENTRY_BYTES + 2 * group.len() + client_id.len(), Priority::Normal)?;
+        let name_bytes = 3 * group.len() + consumer.client_id.as_deref().map_or(0, str::len);
+        let _memory = MEMBERS.try_reserve(ENTRY_BYTES + name_bytes, Priority::Normal)?;
         let earlier_report = known.and_then(Entry::latest_report);
-        let question = Question::send(runtime, conn, group, client_id);
+        let question = Question::send(runtime, conn, consumer, silent_clients.clone());
         entries.insert(key, Entry { question: question.clone(), earlier_report, _memory });
         Ok(Some(question))
     }
@@ -165,12 +175,13 @@ fn may_block(
 
 impl RunningInfos {
     pub(super) fn latest_report(&self, conn: u64, group: &str) -> Option<Arc<Report>> {
-        self.0.lock().get(&(conn, group.into()))?.latest_report()
+        self.entries.lock().get(&(conn, group.into()))?.latest_report()
     }
 
     /// Removes the reports that heartbeats have replaced by now.
     pub(super) fn sweep(&self) {
-        let mut entries = self.0.lock();
+        self.silent_clients.sweep();
+        let mut entries = self.entries.lock();
         entries.retain(|_, Entry { question, .. }| question.is_open() || question.asked_at.elapsed() < REPORT_LIFETIME);
         entries.values_mut().for_each(Entry::drop_obsolete_report);
         limits::shrink_if_sparse(&mut entries);
@@ -189,17 +200,33 @@ impl Entry {
 }
 
 impl Question {
-    fn send(runtime: &Handle, conn: &ConnHandle, group: &str, client_id: &str) -> Question {
+    fn send(
+        runtime: &Handle,
+        conn: &ConnHandle,
+        consumer: ConsumerIdentity,
+        silent_clients: Arc<SilentClients>,
+    ) -> Question {
+        // Only a heartbeat has the client id. Java's client needs the field, but ignores its value.
+        let client_id = consumer.client_id.as_deref().unwrap_or("unknown").into();
         let header =
-            GetConsumerRunningInfo { consumer_group: group.into(), client_id: client_id.into(), ..Default::default() };
+            GetConsumerRunningInfo { consumer_group: (&*consumer.group).into(), client_id, ..Default::default() };
         let command = Command::request(RequestCode::GET_CONSUMER_RUNNING_INFO).header(&header);
         let (sender, report) = watch::channel(None);
         let conn = conn.clone();
         let asked_at = Instant::now();
         runtime.spawn(async move {
-            let Ok(response) = conn.call(command, RESPONSE_TIMEOUT).await else { return };
+            let mut call = pin!(conn.call(command, RESPONSE_TIMEOUT));
+            let outcome = match tokio::time::timeout(WAIT_TIMEOUT, &mut call).await {
+                Ok(outcome) => outcome,
+                Err(_) => {
+                    silent_clients.note_silence(&consumer);
+                    call.await
+                }
+            };
+            let Ok(response) = outcome else { return };
             // A late error may be the timeout of a proxy or a replica, which says nothing about the client.
             if response.code == ResponseCode::SUCCESS.0 || asked_at.elapsed() < WAIT_TIMEOUT {
+                silent_clients.note_response(&consumer);
                 sender.send_replace(Report::read(&response, asked_at).map(Arc::new));
             }
         });

@@ -148,6 +148,20 @@ async fn a_member_without_an_offset_is_not_asked_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_a_question_has_blocked_is_not_asked_on_its_next_connection() {
+    let cluster = start(Cluster::builder()).await;
+    let member = join(&cluster, "blocked", &[]).await;
+    question(&member).await;
+    // The broker waits for the report before it responds.
+    assert_eq!(member.call(pull()).await.code, ResponseCode::PULL_RETRY_IMMEDIATELY.0);
+    assert_eq!(member.call(pull()).await.code, ResponseCode::PULL_RETRY_IMMEDIATELY.0);
+    member.close();
+    assert_postponed(&join(&cluster, "blocked", &[]).await).await;
+    assert_postponed(&TestClient::new(cluster.addr(0))).await;
+    question(&join(&cluster, "new", &[]).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_response_without_a_body_is_no_verdict() {
     let cluster = start(Cluster::builder()).await;
     let _other = join(&cluster, "other", &[]).await;
