@@ -40,7 +40,9 @@ impl Prometheus {
     pub(super) fn start(targets: impl Iterator<Item = (&'static str, u16)>) -> Prometheus {
         let (scratch, port) = (Scratch::new(), ports::broker_port());
         let sample = fs::read_to_string(shipped("prometheus.yml")).unwrap();
-        let mut config = sample.split_inclusive("static_configs:\n").next().unwrap().replace("15s", "500ms");
+        // The interval is also the timeout of a scrape, which takes an unoptimized broker a second on a busy machine.
+        let sample = sample.replace("scrape_interval: 15s", "scrape_interval: 4s").replace("15s", "500ms");
+        let mut config = sample.split_inclusive("static_configs:\n").next().unwrap().to_owned();
         for (instance, port) in targets {
             config += &format!("      - {{targets: ['127.0.0.1:{port}'], labels: {{instance: {instance}}}}}\n");
         }
