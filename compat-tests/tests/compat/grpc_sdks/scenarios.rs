@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use compat_tests::harness::sdk::{Client, Kind, Message, Outcome, Sdk};
 use compat_tests::harness::{ClientVersion, Scenarios, Scratch, ServerKind, until};
 use flate2::write::ZlibEncoder;
 use store::record::sys_flag;
-use test_support::by_level;
+use test_support::{Semaphore, by_level};
 
 use super::cluster::{Access, Cluster, FrontEnd, Topic, USER};
 
@@ -16,6 +17,11 @@ use super::cluster::{Access, Cluster, FrontEnd, Topic, USER};
 pub(crate) const LONG_INVISIBLE_TIME: Duration = Duration::from_secs(600);
 /// How long a scenario waits for a message that must not arrive.
 const SILENCE: Duration = Duration::from_secs(3);
+const SDKS_PER_CORE: usize = 2;
+
+/// An SDK runs all scenarios at once, some with bodies of 4 MiB. Too many SDKs at a time starve each other into timeouts.
+static RUNNING_SDKS: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(SDKS_PER_CORE * std::thread::available_parallelism().map_or(1, usize::from)));
 
 /// An SDK and the cluster that it talks to.
 pub(crate) struct Run<'a> {
@@ -60,6 +66,7 @@ pub(crate) fn run_all(cluster: &Cluster, sdks: &[Sdk]) {
         (None, Some(_)) => &Sdk::ALL[..],
         (None, None) => sdks,
     };
+    let _permits = RUNNING_SDKS.acquire(sdks.len());
     let runs: Vec<Run> = sdks.iter().map(|&sdk| Run { cluster, sdk }).collect();
     let failed: Vec<String> = std::thread::scope(|scope| {
         let mut threads = Vec::new();
