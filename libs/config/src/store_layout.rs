@@ -71,6 +71,7 @@ files! {
     LOG_BEHIND            "commitlog-behind"                Marker,
     LOG_REMOVED           "commitlog-removed"               Marker,
     LOG_SUPERSEDED        "commitlog-superseded"            Marker,
+    PEER_COUNT            "peer-count"                      Marker,
     QUEUES_INCOMPLETE     "queues-incomplete"               Marker,
     RESTORED              "restored"                        Marker,
     ROLLBACK_POINT        "config/rollbackPoint"            Marker,

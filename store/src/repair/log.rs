@@ -68,7 +68,7 @@ pub enum NoCopy {
     /// Its log has other records next to the range.
     #[error("this broker has another log at the range")]
     Diverged,
-    /// It has the range, but cannot compare the logs until it has replicated the record after it.
+    /// The replica has the range, but cannot compare the logs until it has replicated the next record.
     #[error("this broker has not replicated the record after the range yet")]
     Behind,
     /// It has no intact record at the start of the range either.
@@ -110,7 +110,7 @@ impl Store {
     /// The intact records from the start of a replica's corrupt range on, for its [`Store::repair`].
     pub fn copy_for(&self, request: &CopyRequest) -> Result<RecordSlice, NoCopy> {
         let log = &self.core().log;
-        // It is read before the anchors, which may arrive meanwhile.
+        // The end of the log is read before the anchors, which may arrive meanwhile.
         let wrote = log.wrote().get();
         let segment = log.segments().find(request.start).filter(|_| request.start < wrote);
         let segment = segment.ok_or(NoCopy::Absent)?;

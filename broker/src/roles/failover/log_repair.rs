@@ -2,6 +2,9 @@
 //!
 //! Readers wait at a corrupt range until it is repaired, until every broker has said that it has no copy, or for
 //! [`REPAIR_TIMEOUT`]. The repair is retried after that as well, for consumers that come later.
+//!
+//! Name servers list only the brokers that run. So the file `peer-count` keeps the highest number of other brokers that
+//! they have listed, and a repair waits while fewer are listed.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,10 +12,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use config::{BrokerRole, Live, MessageStoreConfig};
+use config::{BrokerRole, Live, MessageStoreConfig, store_layout};
 use program::off_worker;
 use remoting::client::ClientError;
 use remoting::{Command, RequestCode, ResponseCode};
+use store::marker::Marker;
 use store::{CopyRequest, Repair, RepairError, Store};
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +34,7 @@ const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The intervals between attempts while readers wait, and afterwards.
 const PENDING_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const FAILED_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const PEER_COUNT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The field of GET_COMMIT_LOG_COPY that asks whether an offset is corrupt, instead of for a copy.
 pub(crate) const OFFSET_FIELD: &str = "offset";
@@ -78,7 +83,17 @@ impl LogRepair {
                 let _ = tokio::time::timeout(interval, self.store.fetch(next_finding)).await;
             }
         };
-        stop.run_until_cancelled(work).await;
+        stop.run_until_cancelled(async { tokio::join!(work, self.count_peers()) }).await;
+    }
+
+    /// Keeps the file `peer-count` up to date before a repair needs it.
+    async fn count_peers(&self) {
+        loop {
+            if self.expects_peers() {
+                self.peers().await;
+            }
+            tokio::time::sleep(PEER_COUNT_INTERVAL).await;
+        }
     }
 
     /// Returns the best result.
@@ -116,13 +131,30 @@ impl LogRepair {
         let mut peers: BTreeSet<_> = members.chain(self.slave.sync.master()).collect();
         peers.remove(&self.identity.addr);
         // The others may be restarting, or not have registered yet.
-        let expects_peers = self.ha.controller_mode().is_some()
+        let expected = off_worker(|| self.highest_peer_count(peers.len())).max(self.expects_peers().into());
+        let is_undecided = peers.len() < expected || responses.is_err() && !self.link.servers.addresses().is_empty();
+        (peers, if is_undecided { Attempt::Undecided } else { Attempt::NoCopy })
+    }
+
+    fn expects_peers(&self) -> bool {
+        self.ha.controller_mode().is_some()
             || self.identity.role.is_slave()
             || self.store_config.load().broker_role == BrokerRole::SyncMaster
-            || self.ha.replicated(1).is_some_and(|acknowledged| acknowledged.get() > 0);
-        let is_undecided =
-            peers.is_empty() && expects_peers || responses.is_err() && !self.link.servers.addresses().is_empty();
-        (peers, if is_undecided { Attempt::Undecided } else { Attempt::NoCopy })
+            || self.ha.replicated(1).is_some_and(|acknowledged| acknowledged.get() > 0)
+    }
+
+    /// Returns the highest number of other brokers so far, and saves `listed` if it is higher.
+    fn highest_peer_count(&self, listed: usize) -> usize {
+        let file = Marker::new(&self.store_config.load().root_dir(), store_layout::PEER_COUNT);
+        let saved = file.read_number().and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
+        // The peers of a shadow do not stay after its promotion.
+        if listed > saved
+            && !self.identity.role.is_shadow()
+            && let Err(error) = file.write(listed.to_string().as_bytes())
+        {
+            tracing::warn!(%error, "the file peer-count cannot be updated");
+        }
+        saved.max(listed)
     }
 
     /// Repairs the first part of a range that is intact on a peer.

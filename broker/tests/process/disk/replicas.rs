@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use config::store_layout;
 use remoting::body::diagnostics::{CORRUPTION_ENTRY, CorruptionReport};
 use remoting::{Command, RequestCode, ResponseCode};
 use test_cluster::requests::{create_topic, message, pull};
-use test_cluster::responses::json;
+use test_cluster::responses::{json, records};
 use test_cluster::{Cluster, Fault};
 use test_support::by_level;
 
@@ -147,6 +148,64 @@ async fn a_consumer_behind_a_proxy_waits_for_the_replica_that_has_the_copy() {
     cluster.stop().await;
 }
 
+/// Waits until the store of `broker` knows that its replica group has `count` other brokers.
+async fn wait_for_peer_count(cluster: &Cluster, broker: usize, count: &str) {
+    let file = store_layout::PEER_COUNT.path(&cluster.store(broker));
+    cluster.wait("the number of peers", async || fs::read_to_string(&file).ok().filter(|saved| saved == count)).await;
+}
+
+async fn wait_for_rejected_pull(cluster: &Cluster, broker: usize, offset: i64) {
+    let is_busy = async || {
+        let response = cluster.client(broker).call(pull("G", "T", 0, offset, "*")).await;
+        assert!(response.get("nextBeginOffset").is_none_or(|next| next == offset.to_string()), "{response:?}");
+        (response.code == ResponseCode::SYSTEM_BUSY.0).then_some(())
+    };
+    cluster.wait("a rejected pull", is_busy).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_waits_for_a_stopped_replica_although_a_running_one_has_no_copy() {
+    for builder in [Cluster::builder(), Cluster::replica_group()] {
+        let mut cluster = monitored(builder).replicas(3).key("mappedFileSizeCommitLog", FILE_BYTES).start().await;
+        let sent = fill(&cluster).await;
+        let master = cluster.master_of(0).await;
+        let [damaged, intact] = cluster.others(master)[..] else { panic!("the group has two replicas") };
+        wait_for_peer_count(&cluster, master, "2").await;
+        cluster.broker(intact).stop().await;
+        let places = [(master, 100), (damaged, 100), (master, 200)];
+        for (file, _, at) in places.map(|(broker, number)| damage::find(&cluster.store(broker), &sent[number])) {
+            Damage::FlippedByte.apply(&file, at);
+        }
+        wait_for_rejected_pull(&cluster, master, 100).await;
+        // Ranges are repaired in their order, so the running replica has been asked for the first one by now.
+        let later =
+            async || records(&cluster.client(master).call(pull("G", "T", 0, 200, "*")).await.body).into_iter().next();
+        assert_eq!(cluster.wait("the repair of a later message", later).await.body, sent[200]);
+        wait_for_rejected_pull(&cluster, master, 100).await;
+        cluster.broker(intact).start().await;
+        assert_eq!(difference(&bodies(&cluster, master, "T", 0).await, &sent), None);
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_asynchronous_master_that_starts_first_waits_for_the_copy_of_its_slave() {
+    let builder = monitored(Cluster::builder()).replicas(2).key("mappedFileSizeCommitLog", FILE_BYTES);
+    let mut cluster = builder.start().await;
+    cluster.broker(0).set_key("brokerRole", "ASYNC_MASTER");
+    let sent = fill(&cluster).await;
+    wait_for_peer_count(&cluster, 0, "1").await;
+    cluster.broker(1).stop().await;
+    cluster.broker(0).kill();
+    let (file, _, at) = damage::find(&cluster.store(0), &sent[100]);
+    Damage::FlippedByte.apply(&file, at);
+    cluster.broker(0).start().await;
+    wait_for_rejected_pull(&cluster, 0, 100).await;
+    cluster.broker(1).start().await;
+    assert_eq!(difference(&bodies(&cluster, 0, "T", 0).await, &sent), None);
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_what_is_corrupt_on_both_brokers_is_lost() {
     let builder = monitored(Cluster::builder()).replicas(2).key("mappedFileSizeCommitLog", FILE_BYTES);
@@ -160,12 +219,7 @@ async fn only_what_is_corrupt_on_both_brokers_is_lost() {
     // The entries of offsets 0 to 204.
     Damage::ZeroedPage.apply(&damage::files(&cluster.store(0).join("consumequeue/T"))[0], 0);
     // The slave is only restarting.
-    let is_busy = async || {
-        let response = cluster.client(0).call(pull("G", "T", 0, 100, "*")).await;
-        assert_eq!(response.get("nextBeginOffset").unwrap_or("100"), "100");
-        (response.code == ResponseCode::SYSTEM_BUSY.0).then_some(())
-    };
-    cluster.wait("a rejected pull", is_busy).await;
+    wait_for_rejected_pull(&cluster, 0, 100).await;
     cluster.broker(1).start().await;
     sent.remove(101);
     assert_eq!(difference(&bodies(&cluster, 0, "T", 0).await, &sent), None);
