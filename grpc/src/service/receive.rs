@@ -86,8 +86,8 @@ impl Service {
         let own_group = notes.group(request.group);
         let consumer = Consumer { caller, session: &session, group: &own_group, topic, route: &route };
         let plan = ReceivePlan::new(consumer, &request, &group)?;
-        if plan.is_lite() {
-            Box::pin(self.admit_lite_receive(consumer, &request, window)).await?;
+        if plan.is_lite() && self.exceeds_lite_limit(&session) {
+            Box::pin(self.await_lite_limit(consumer, &request, window)).await?;
         }
         if plan.watches_other_brokers && !consumer.has_started_on(broker.name()) {
             broker = Box::pin(self.responsive_broker(consumer, broker)).await?;

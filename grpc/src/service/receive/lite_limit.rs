@@ -9,25 +9,31 @@ use super::request::ValidRequest;
 use super::{Consumer, PollingWindow};
 use crate::Error;
 use crate::proto::Code;
+use crate::service::sessions::Session;
 use crate::service::{Service, millis};
 
 /// A client that needs longer to get below its limit has enough messages for the pause after a rejection.
 const MAX_ACKNOWLEDGEMENT_WAIT: Duration = Duration::from_secs(1);
 
 impl Service {
+    pub(super) fn exceeds_lite_limit(&self, session: &Session) -> bool {
+        session.unacknowledged(millis(self.config.renew_max_time_millis)) > self.lite_limit()
+    }
+
+    fn lite_limit(&self) -> usize {
+        usize::try_from(self.config.max_lite_renew_num_per_channel).unwrap_or(0)
+    }
+
     /// Waits until the client is within its limit, and fails if that takes too long.
-    pub(super) async fn admit_lite_receive(
+    pub(super) async fn await_lite_limit(
         &self,
         consumer: Consumer<'_>,
         request: &ValidRequest<'_>,
         window: PollingWindow,
     ) -> Result<(), Error> {
         let Consumer { caller, session, .. } = consumer;
-        let limit = usize::try_from(self.config.max_lite_renew_num_per_channel).unwrap_or(0);
+        let limit = self.lite_limit();
         let max_age = millis(self.config.renew_max_time_millis);
-        if session.unacknowledged(max_age) <= limit {
-            return Ok(());
-        }
         let deadline = window.start + window.length.min(MAX_ACKNOWLEDGEMENT_WAIT);
         if tokio::time::timeout_at(deadline, session.wait_for_acknowledgements(limit, max_age)).await.is_err() {
             let count = session.unacknowledged(max_age);

@@ -46,7 +46,7 @@ pub(in crate::service) struct Session {
     state: Mutex<State>,
     /// A call has used the session since the last check of its expiry.
     was_used: AtomicBool,
-    /// It is notified when a lite message no longer counts as unacknowledged.
+    /// This signal fires when a lite message no longer counts as unacknowledged.
     acknowledged: Notify,
 }
 
@@ -373,7 +373,7 @@ impl Session {
     /// Waits until [`Session::unacknowledged`] is at most `limit`.
     pub(crate) async fn wait_for_acknowledgements(&self, limit: usize, max_age: Duration) {
         loop {
-            // It is created before the count, so that it misses no acknowledgement.
+            // The future is created before the count, so that it misses no acknowledgement.
             let acknowledged = self.acknowledged.notified();
             if self.unacknowledged(max_age) <= limit {
                 return;

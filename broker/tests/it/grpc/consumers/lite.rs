@@ -8,7 +8,11 @@ use test_cluster::requests;
 
 use super::sessions::next_command;
 use super::*;
-use crate::grpc::{ack, consumer_settings, register};
+use crate::authorization::{Session, acl};
+use crate::common::TestBroker;
+use crate::grpc::access::user;
+use crate::grpc::{ack, consumer_settings, register, topic_request};
+use crate::users::protected;
 
 /// With the parent topic `T`, and the group `G` bound to it.
 async fn start(attributes: &str) -> Fixture {
@@ -104,6 +108,42 @@ async fn a_receive_above_the_limit_waits_a_second_for_acknowledgements() {
     // On a busy machine the acknowledgement can come too late.
     assert!(received == [("d", 1)] || code == Code::Forbidden && acked_after >= MAX_WAIT, "{code:?} {received:?}");
     it.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_reaches_a_receive_that_waits_for_acknowledgements() {
+    const ABOVE_DEFAULT_LIMIT: usize = 101;
+    let broker = TestBroker::with(|setup| {
+        protected(setup);
+        (setup.store.enable_lmq, setup.store.enable_multi_dispatch) = (true, true);
+    })
+    .await;
+    let mut admin = Session::admin(&broker).await;
+    admin.ok(topic_request("T", 1, "LITE")).await;
+    let client = user(&broker, "app", &["Allow Topic:T Sub", "Allow Group:G Sub", "Allow Group:H Sub"]).await;
+    let names: Vec<_> = (0..ABOVE_DEFAULT_LIMIT).map(|number| format!("t{number}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    for group in ["G", "H"] {
+        admin.ok(requests::create_group(group, r#","attributes":{"+lite.bind.topic":"T"}"#)).await;
+        let request = proto::SyncLiteSubscriptionRequest { group: resource(group), ..request(PartialAdd, &names) };
+        assert_eq!(sync(&client, request).await, Code::Ok);
+    }
+    for name in names {
+        admin.ok(requests::message("T", 0, &format!("__LITE_TOPIC={name}"), name)).await;
+    }
+    let held = take(&client, &push(), ABOVE_DEFAULT_LIMIT).await;
+
+    let long_poll = proto::ReceiveMessageRequest { group: resource("H"), ..polling(Duration::from_secs(20), push()) };
+    let revoke = async {
+        // This round trip lets the receive arrive first.
+        assert_eq!(probe(&client, &push()).await, Code::Forbidden);
+        admin.ok(acl("app", "Custom", &["Deny Group:H Sub"])).await;
+        assert_eq!(ack(&client, "G", &held[0]).await, Code::Ok);
+    };
+    let ((code, messages), ()) = tokio::join!(receive(&client, &long_poll), revoke);
+    // On a busy machine the wait can end first.
+    assert!(matches!(code, Code::Unauthorized | Code::Forbidden) && messages.is_empty(), "{code:?}");
+    broker.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
