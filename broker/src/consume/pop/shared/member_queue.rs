@@ -53,6 +53,8 @@ pub(super) struct MemberState {
     last_request: Instant,
     /// The member has held its first message since this time.
     pub(super) last_progress: Instant,
+    /// The member has committed its latest acknowledged message this long after the delivery.
+    pub(super) commit_delay: Duration,
     /// The first message was found to be overtaken at this time.
     overtaken_at: Option<Instant>,
     /// The client has reported that so many of the held messages have left its cache.
@@ -132,6 +134,7 @@ impl MemberQueue {
             old_messages: None,
             last_request: now,
             last_progress: now,
+            commit_delay: Duration::MAX,
             overtaken_at: None,
             finished: 0,
             extra_room: 0,
@@ -384,6 +387,7 @@ impl Locked<'_> {
         self.member.held.drain(..count);
         let now = Instant::now();
         self.member.note_progress(now);
+        self.member.commit_delay = now.saturating_duration_since(newest);
         self.member.stalled_since = None;
         self.owner.activity.lock().note_ack(newest, now);
     }

@@ -50,7 +50,7 @@ pub(crate) use self::member_queue::{Holding, ReturnCause};
 use self::member_queue::{MemberQueue, Status};
 use self::returned::MessageRef;
 pub(crate) use self::revival::SharingEnd;
-use self::timing::{MAX_COMMIT_WAIT, MIN_COMMIT_WAIT, MIN_LONG_POLL, RECONNECT_TIME, STALL_BACKOFF_DIVISOR};
+use self::timing::{MIN_LONG_POLL, RECONNECT_TIME, commit_wait};
 use super::clock::Timestamp;
 use super::long_poll::{Completion, Responder};
 use super::record::{Ack, CheckPoint};
@@ -259,8 +259,7 @@ impl Popper {
             let returned = self.begin_sharing(group, locked.state).filter(|_| locked.member.status == Status::Active);
             let Some(lease) = returned.map(|returned| returned.lease.clone()) else { return Ok(None) };
             locked.member.lease.get_or_insert_with(|| lease.clone());
-            let wait =
-                (locked.member.last_progress.elapsed() / STALL_BACKOFF_DIVISOR).clamp(MIN_COMMIT_WAIT, MAX_COMMIT_WAIT);
+            let wait = commit_wait(locked.member.commit_delay, locked.member.last_progress.elapsed());
             let timeout =
                 if locked.member.awaits_commit() { pull.timeout.min(wait.max(MIN_LONG_POLL)) } else { pull.timeout };
             match locked.room(max_in_flight(pull.group), || subscription.waiting_for(pull.queue_id) > 0) {
