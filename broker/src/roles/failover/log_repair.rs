@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use config::{BrokerRole, Live, MessageStoreConfig, store_layout};
@@ -34,7 +35,9 @@ const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The intervals between attempts while readers wait, and afterwards.
 const PENDING_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const FAILED_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The peers are counted at this interval, and when the next check finds that a replica has connected.
 const PEER_COUNT_INTERVAL: Duration = Duration::from_secs(10);
+const CONNECTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The field of GET_COMMIT_LOG_COPY that asks whether an offset is corrupt, instead of for a copy.
 pub(crate) const OFFSET_FIELD: &str = "offset";
@@ -89,11 +92,19 @@ impl LogRepair {
     /// Keeps the file `peer-count` up to date before a repair needs it.
     async fn count_peers(&self) {
         loop {
+            let connected = self.connected_replicas();
             if self.expects_peers() {
                 self.peers().await;
             }
-            tokio::time::sleep(PEER_COUNT_INTERVAL).await;
+            let next_count = Instant::now() + PEER_COUNT_INTERVAL;
+            while Instant::now() < next_count && self.connected_replicas() <= connected {
+                tokio::time::sleep(CONNECTION_CHECK_INTERVAL).await;
+            }
         }
+    }
+
+    fn connected_replicas(&self) -> usize {
+        self.ha.connected().load(Ordering::Relaxed)
     }
 
     /// Returns the best result.
@@ -140,6 +151,7 @@ impl LogRepair {
         self.ha.controller_mode().is_some()
             || self.identity.role.is_slave()
             || self.store_config.load().broker_role == BrokerRole::SyncMaster
+            || self.connected_replicas() > 0
             || self.ha.replicated(1).is_some_and(|acknowledged| acknowledged.get() > 0)
     }
 

@@ -192,9 +192,13 @@ async fn a_repair_waits_for_a_stopped_replica_although_a_running_one_has_no_copy
 async fn an_asynchronous_master_that_starts_first_waits_for_the_copy_of_its_slave() {
     let builder = monitored(Cluster::builder()).replicas(2).key("mappedFileSizeCommitLog", FILE_BYTES);
     let mut cluster = builder.start().await;
+    cluster.broker(0).stop().await;
+    _ = fs::remove_file(store_layout::PEER_COUNT.path(&cluster.store(0)));
     cluster.broker(0).set_key("brokerRole", "ASYNC_MASTER");
-    let sent = fill(&cluster).await;
+    cluster.broker(0).start().await;
+    // The master knows of its slave before the first message.
     wait_for_peer_count(&cluster, 0, "1").await;
+    let sent = fill(&cluster).await;
     cluster.broker(1).stop().await;
     cluster.broker(0).kill();
     let (file, _, at) = damage::find(&cluster.store(0), &sent[100]);
