@@ -12,8 +12,10 @@ pub(super) fn corrupt_data(broker: &BrokerState) -> Option<Finding> {
     let (severity, summary, advice) = match report.unrepaired {
         0 => (
             Severity::Warning,
-            format!("It has repaired corrupt data in {}. Nothing is lost.", counted(report.repaired, "place")),
-            "Check the disk, and replace it if it reports errors. This notice ends when the broker restarts.",
+            format!("It has repaired corrupt data in {}.", counted(report.repaired, "place")),
+            "Check the disk, and replace it if it reports errors. If the repair had to wait for another broker, consumers \
+             may have skipped the messages: move their groups back with mqadmin resetOffsetByTime. This notice ends when \
+             the broker restarts.",
         ),
         unrepaired if unrepaired == report.missing_files => (
             Severity::Critical,
@@ -26,7 +28,8 @@ pub(super) fn corrupt_data(broker: &BrokerState) -> Option<Finding> {
             Severity::Critical,
             format!("It has corrupt data in {}, so messages cannot be delivered.", counted(unrepaired, "place")),
             "Start a broker of the replica group that has an intact copy: the repair is automatic. Without one, send \
-             the messages again. Then replace the disk.",
+             the messages again. Then replace the disk. Consumers wait for the repair for up to 2 minutes, so their \
+             queues can look stuck.",
         ),
     };
     Some(about(broker, Cause::CorruptData, severity, summary).evidence(report.findings).advice(advice))
