@@ -64,6 +64,10 @@ enum Ended {
     Io(#[from] io::Error),
     #[error("the master's commit log is corrupt from {} to {}: replication continues after it", .0.start, .0.end)]
     MasterCorrupt(Range<u64>),
+    #[error(
+        "the master has sent other bytes for offset {0}, and may have repaired them since: the logs are compared again"
+    )]
+    UnconfirmedDivergence(u64),
     #[error("the master has closed the connection")]
     ByMaster,
     #[error("the master rejects this replica: {0}")]
@@ -156,7 +160,8 @@ pub(super) async fn follow(ha: Arc<Ha>, stop: CancellationToken) {
                 pause = FIRST_PAUSE;
                 last.clear();
             } else if began.elapsed() > LONGEST_PAUSE
-                || matches!(error, Ended::MasterCorrupt(_)) && error.to_string() != last
+                || matches!(error, Ended::MasterCorrupt(_) | Ended::UnconfirmedDivergence(_))
+                    && error.to_string() != last
             {
                 pause = FIRST_PAUSE;
             }
@@ -326,6 +331,11 @@ async fn replicate(
             Ok(Some(range)) => return Ended::MasterCorrupt(range),
             Ok(None) => {}
             Err(why) => return io::Error::other(format!("{close}; cannot ask the master about it: {why}")).into(),
+        }
+        if let Close::Diverged(range) = close
+            && !log.corruption.confirm_divergence(range.start)
+        {
+            return Ended::UnconfirmedDivergence(range.start);
         }
     }
     let Some(controller_mode) = controller_mode else { return ended };

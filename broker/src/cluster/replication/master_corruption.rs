@@ -1,7 +1,8 @@
 //! Lets replication continue past corrupt ranges of the master's log.
 //!
 //! To a replica such a range looks like a divergence, or like bytes that are no record. It must neither truncate its
-//! intact copy nor stop, so it asks the master, which also learns of the corruption that way.
+//! intact copy nor stop, so it asks the master, which also learns of the corruption that way. The master may repair the
+//! bytes between sending them and that question, so a divergence counts only when a second connection finds it again.
 
 use std::net::IpAddr;
 use std::ops::Range;
@@ -35,6 +36,8 @@ pub(super) struct MasterCorruption {
     ranges: Vec<Range<u64>>,
     /// The record that the last connection has rejected, because its parts contradict its size.
     pub(super) malformed: Option<u64>,
+    /// The latest offset at which the logs have differed although the master reported no corruption.
+    last_divergence: Option<u64>,
 }
 
 impl MasterCorruption {
@@ -46,6 +49,11 @@ impl MasterCorruption {
         };
         let [before, after] = [corrupt.start, corrupt.end].map(|at| (at.clamp(offset, end) - offset) as usize);
         self.matches(sink, offset, &bytes[..before]) && self.matches(sink, corrupt.end, &bytes[after..])
+    }
+
+    /// Records a divergence at an offset that the master calls intact. Returns whether the logs have differed there before.
+    pub(super) fn confirm_divergence(&mut self, offset: u64) -> bool {
+        self.last_divergence.replace(offset) == Some(offset)
     }
 
     /// Returns the corrupt range of the master that explains why a connection was closed. The next one gets past it.

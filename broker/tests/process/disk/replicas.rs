@@ -1,14 +1,17 @@
 //! In a replica group corrupt data is repaired, and replication goes on.
 
 use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use config::store_layout;
 use remoting::body::diagnostics::{CORRUPTION_ENTRY, CorruptionReport};
 use remoting::{Command, RequestCode, ResponseCode};
 use test_cluster::requests::{create_topic, message, pull};
 use test_cluster::responses::{json, records};
-use test_cluster::{Cluster, Fault};
+use test_cluster::{Cluster, Fault, TestClient};
 use test_support::by_level;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::damage::{self, Damage};
 use super::observe::{bodies, body, consume, difference, findings, monitored, unrepaired};
@@ -100,6 +103,48 @@ async fn a_new_replica_gets_past_the_masters_corruption_and_a_third_one_repairs_
     cluster.stop().await;
 }
 
+/// Relays a replication port. The first connection gets a wrong byte in a body, as from a master that repairs it afterwards.
+async fn relay_with_one_wrong_byte(listener: TcpListener, master: SocketAddr) {
+    let connect = async || (listener.accept().await.unwrap().0, TcpStream::connect(master).await.unwrap());
+    {
+        let (mut slave, mut master) = connect().await;
+        let ((mut reports, mut to_slave), (mut frames, mut to_master)) = (slave.split(), master.split());
+        let corrupt = async {
+            let mut bytes = vec![0; 4096];
+            frames.read_exact(&mut bytes).await?;
+            let at = bytes.windows(16).position(|part| part == [b'x'; 16]).expect("a body");
+            bytes[at] = b'y';
+            to_slave.write_all(&bytes).await?;
+            tokio::io::copy(&mut frames, &mut to_slave).await
+        };
+        tokio::select! {
+            _ = corrupt => {}
+            _ = tokio::io::copy(&mut reports, &mut to_master) => {}
+        }
+    }
+    loop {
+        let (mut slave, mut master) = connect().await;
+        _ = copy_bidirectional(&mut slave, &mut master).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bytes_that_the_master_has_repaired_since_it_sent_them_are_no_divergence() {
+    let mut cluster = Cluster::builder().replicas(2).start().await;
+    fill(&cluster).await;
+    cluster.broker(1).stop().await;
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    cluster.broker(1).set_key("haMasterAddress", listener.local_addr().unwrap());
+    let relay = tokio::spawn(relay_with_one_wrong_byte(listener, cluster.broker(0).second_addr()));
+    cluster.broker(1).start().await;
+    send_until_replicated(&cluster, "after").await;
+    cluster.client(1).wait_for_offset("T", 0, MESSAGES as i64 + 1).await;
+    let log = cluster.log(1);
+    assert!(log.contains("the logs are compared again") && !log.contains("differs from the master's"), "{log}");
+    relay.abort();
+    cluster.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn replication_continues_without_any_intact_copy() {
     let mut cluster = monitored(Cluster::replica_group())
@@ -136,9 +181,7 @@ async fn a_consumer_behind_a_proxy_waits_for_the_replica_that_has_the_copy() {
     Damage::FlippedByte.apply(&file, at);
     let app = cluster.client(failover.new).as_user(APP.0, APP.1);
     assert_eq!(app.call(pull("G", "T", 0, 1, "*")).await.code, ResponseCode::SUCCESS.0);
-    let is_busy =
-        async || (app.call(pull("G", "T", 0, 0, "*")).await.code == ResponseCode::SYSTEM_BUSY.0).then_some(());
-    cluster.wait("a rejected pull", is_busy).await;
+    wait_for_rejected_pull(&cluster, &app, 0).await;
     let copy = Command::request(RequestCode::GET_COMMIT_LOG_COPY).body(r#"{"start":0,"end":1000}"#);
     assert_eq!(app.call(copy).await.code, ResponseCode::NO_PERMISSION.0);
     cluster.recover(failover.old).await;
@@ -154,9 +197,9 @@ async fn wait_for_peer_count(cluster: &Cluster, broker: usize, count: &str) {
     cluster.wait("the number of peers", async || fs::read_to_string(&file).ok().filter(|saved| saved == count)).await;
 }
 
-async fn wait_for_rejected_pull(cluster: &Cluster, broker: usize, offset: i64) {
+async fn wait_for_rejected_pull(cluster: &Cluster, client: &TestClient, offset: i64) {
     let is_busy = async || {
-        let response = cluster.client(broker).call(pull("G", "T", 0, offset, "*")).await;
+        let response = client.call(pull("G", "T", 0, offset, "*")).await;
         assert!(response.get("nextBeginOffset").is_none_or(|next| next == offset.to_string()), "{response:?}");
         (response.code == ResponseCode::SYSTEM_BUSY.0).then_some(())
     };
@@ -176,12 +219,12 @@ async fn a_repair_waits_for_a_stopped_replica_although_a_running_one_has_no_copy
         for (file, _, at) in places.map(|(broker, number)| damage::find(&cluster.store(broker), &sent[number])) {
             Damage::FlippedByte.apply(&file, at);
         }
-        wait_for_rejected_pull(&cluster, master, 100).await;
+        wait_for_rejected_pull(&cluster, &cluster.client(master), 100).await;
         // Ranges are repaired in their order, so the running replica has been asked for the first one by now.
         let later =
             async || records(&cluster.client(master).call(pull("G", "T", 0, 200, "*")).await.body).into_iter().next();
         assert_eq!(cluster.wait("the repair of a later message", later).await.body, sent[200]);
-        wait_for_rejected_pull(&cluster, master, 100).await;
+        wait_for_rejected_pull(&cluster, &cluster.client(master), 100).await;
         cluster.broker(intact).start().await;
         assert_eq!(difference(&bodies(&cluster, master, "T", 0).await, &sent), None);
         cluster.stop().await;
@@ -204,7 +247,7 @@ async fn an_asynchronous_master_that_starts_first_waits_for_the_copy_of_its_slav
     let (file, _, at) = damage::find(&cluster.store(0), &sent[100]);
     Damage::FlippedByte.apply(&file, at);
     cluster.broker(0).start().await;
-    wait_for_rejected_pull(&cluster, 0, 100).await;
+    wait_for_rejected_pull(&cluster, &cluster.client(0), 100).await;
     cluster.broker(1).start().await;
     assert_eq!(difference(&bodies(&cluster, 0, "T", 0).await, &sent), None);
     cluster.stop().await;
@@ -223,7 +266,7 @@ async fn only_what_is_corrupt_on_both_brokers_is_lost() {
     // The entries of offsets 0 to 204.
     Damage::ZeroedPage.apply(&damage::files(&cluster.store(0).join("consumequeue/T"))[0], 0);
     // The slave is only restarting.
-    wait_for_rejected_pull(&cluster, 0, 100).await;
+    wait_for_rejected_pull(&cluster, &cluster.client(0), 100).await;
     cluster.broker(1).start().await;
     sent.remove(101);
     assert_eq!(difference(&bodies(&cluster, 0, "T", 0).await, &sent), None);
