@@ -228,11 +228,13 @@ impl Machine {
         std::fs::remove_dir_all(self.store().join(directory)).expect("a directory of the store");
     }
 
-    /// Zeroes the last bytes of a stopped broker's commit log, as a power loss can.
+    /// Zeroes the last bytes of a stopped broker's commit log, as a power loss before their sync would. The checkpoint is
+    /// emptied, because the broker takes the bytes that it covers for corrupt instead of lost.
     ///
     /// # Panics
     /// The log cannot be changed.
     pub(crate) fn lose_tail(&self, bytes: usize) {
+        std::fs::write(self.store().join("checkpoint"), []).expect("a checkpoint");
         let files = std::fs::read_dir(self.store().join("commitlog")).expect("a commit log");
         let mut paths: Vec<_> = files.map(|file| file.expect("a file").path()).collect();
         paths.sort();
