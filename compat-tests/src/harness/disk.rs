@@ -65,11 +65,14 @@ impl Disk {
         let image = mount.with_extension("img");
         let mut file = File::options().create(true).append(true).open(&image)?;
         // A virtual disk may store zeros as holes.
-        let chunk = vec![0x55; 1 << 20];
+        let chunk = vec![0x55; 64 << 20];
         while file.metadata()?.len() < bytes {
             file.write_all(&chunk)?;
+            file.sync_all()?;
+            // Otherwise the device frees the cache of the whole image at once. A virtual machine can return that memory to
+            // its host, and its disk then pauses during the first measurement.
+            rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
         }
-        file.sync_all()?;
         // Discarding or zeroing a range would deallocate it.
         run(mkfs().args(["-F", "-E", "nodiscard,lazy_itable_init=1,lazy_journal_init=1"]).arg(&image))?;
         let disk = Disk { mount: mount.to_owned() };
