@@ -21,6 +21,7 @@
 
 mod activity;
 mod audience;
+mod commit_wait;
 pub(super) mod failure;
 pub(crate) mod groups;
 pub(super) mod lease;
@@ -45,12 +46,13 @@ use store::clock::now_millis;
 use store::{Queue, RecordSlice};
 
 pub(crate) use self::audience::{Audience, GroupTopic};
+use self::commit_wait::commit_wait;
 pub(crate) use self::member::{MemberQueues, Rebalance};
 pub(crate) use self::member_queue::{Holding, ReturnCause};
 use self::member_queue::{MemberQueue, Status};
 use self::returned::MessageRef;
 pub(crate) use self::revival::SharingEnd;
-use self::timing::{MIN_LONG_POLL, RECONNECT_TIME, commit_wait};
+use self::timing::{MIN_LONG_POLL, RECONNECT_TIME};
 use super::clock::Timestamp;
 use super::long_poll::{Completion, Responder};
 use super::record::{Ack, CheckPoint};
