@@ -19,6 +19,7 @@ mod servers;
 
 pub use lookup::ask as ask_address_server;
 pub(crate) use lookup::resolve;
+pub(crate) use members::MemberAddresses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

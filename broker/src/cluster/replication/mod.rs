@@ -223,6 +223,11 @@ impl Ha {
         self.slaves.connected()
     }
 
+    /// Waits until a slave has connected since the last call. Only one task may call this.
+    pub(crate) async fn next_connection(&self) {
+        self.slaves.has_connected.notified().await;
+    }
+
     /// Sends new messages to the connected slaves; see [`store::Store::on_growth`].
     pub fn push(&self) {
         self.slaves.push();

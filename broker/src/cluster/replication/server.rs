@@ -67,6 +67,8 @@ pub(crate) struct Slaves {
     connections: ArcSwap<Vec<Arc<Connection>>>,
     /// The number of connected slaves.
     connected: Arc<AtomicUsize>,
+    /// This signal fires when a slave connects, and keeps one permit for its only listener.
+    pub(super) has_connected: Notify,
     pub(super) snapshots: Arc<super::Snapshots>,
 }
 
@@ -105,6 +107,7 @@ impl Slaves {
             awaited: AwaitedSlaves::default(),
             connections,
             connected,
+            has_connected: Notify::new(),
             snapshots,
         }
     }
@@ -190,6 +193,7 @@ impl Slaves {
         self.acks.joined(connection.slave.clone());
         self.change(|list| list.push(connection.clone()));
         self.connected.fetch_add(1, Ordering::SeqCst);
+        self.has_connected.notify_one();
         let result = tokio::select! {
             () = stop.cancelled() => Ok(()),
             result = connection.run(self, link.reader) => result,

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::{Slave, SyncError};
 use crate::access::replica_logins::{REPLICA_ADDRESS_FIELD, REPLICATION_DENIAL_FIELD};
 use crate::base::identity::Identity;
-use crate::cluster::namesrv_link::NamesrvLink;
+use crate::cluster::namesrv_link::{MemberAddresses, NamesrvLink};
 use crate::cluster::replication::{Ha, Lookup, MasterLog, MasterState};
 
 /// How long readers wait for a broker that may have a copy.
@@ -35,9 +35,8 @@ const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The intervals between attempts while readers wait, and afterwards.
 const PENDING_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const FAILED_RETRY_INTERVAL: Duration = Duration::from_secs(30);
-/// The peers are counted at this interval, and when the next check finds that a replica has connected.
+/// The peers are counted at this interval, and when a replica connects.
 const PEER_COUNT_INTERVAL: Duration = Duration::from_secs(10);
-const CONNECTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The field of GET_COMMIT_LOG_COPY that asks whether an offset is corrupt, instead of for a copy.
 pub(crate) const OFFSET_FIELD: &str = "offset";
@@ -92,19 +91,11 @@ impl LogRepair {
     /// Keeps the file `peer-count` up to date before a repair needs it.
     async fn count_peers(&self) {
         loop {
-            let connected = self.connected_replicas();
             if self.expects_peers() {
                 self.peers().await;
             }
-            let next_count = Instant::now() + PEER_COUNT_INTERVAL;
-            while Instant::now() < next_count && self.connected_replicas() <= connected {
-                tokio::time::sleep(CONNECTION_CHECK_INTERVAL).await;
-            }
+            _ = tokio::time::timeout(PEER_COUNT_INTERVAL, self.ha.next_connection()).await;
         }
-    }
-
-    fn connected_replicas(&self) -> usize {
-        self.ha.connected().load(Ordering::Relaxed)
     }
 
     /// Returns the best result.
@@ -141,8 +132,11 @@ impl LogRepair {
         let members = responses.iter().flatten().flat_map(|group| group.values().cloned());
         let mut peers: BTreeSet<_> = members.chain(self.slave.sync.master()).collect();
         peers.remove(&self.identity.addr);
+        // Two name servers can know one broker by an old and a new address, so the longest list counts.
+        let count_peers = |group: &MemberAddresses| group.values().filter(|peer| peers.contains(*peer)).count();
+        let listed = responses.iter().flatten().map(count_peers).max().unwrap_or(0);
         // The others may be restarting, or not have registered yet.
-        let expected = off_worker(|| self.highest_peer_count(peers.len())).max(self.expects_peers().into());
+        let expected = off_worker(|| self.highest_peer_count(listed)).max(self.expects_peers().into());
         let is_undecided = peers.len() < expected || responses.is_err() && !self.link.servers.addresses().is_empty();
         (peers, if is_undecided { Attempt::Undecided } else { Attempt::NoCopy })
     }
@@ -151,7 +145,7 @@ impl LogRepair {
         self.ha.controller_mode().is_some()
             || self.identity.role.is_slave()
             || self.store_config.load().broker_role == BrokerRole::SyncMaster
-            || self.connected_replicas() > 0
+            || self.ha.connected().load(Ordering::Relaxed) > 0
             || self.ha.replicated(1).is_some_and(|acknowledged| acknowledged.get() > 0)
     }
 
