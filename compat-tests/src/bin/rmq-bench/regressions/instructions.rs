@@ -1,4 +1,4 @@
-//! Counts the instructions per message that a broker executes outside its scrub, with callgrind.
+//! Counts the instructions per message that a broker executes outside its scrub and its usage counter, with callgrind.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -54,8 +54,9 @@ impl Callgrind {
     fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("valgrind");
         command.args(["--tool=callgrind", "--fair-sched=yes", "--quiet", &self.pipe_option()]);
-        // The scrub's cost depends on the elapsed time, not on the messages.
-        command.args(["--toggle-collect=*::run_scrub", "--collect-atstart=yes"]);
+        // The clock decides when these jobs run, so they would add the work for earlier loads to a random one.
+        command.args(["--toggle-collect=*::run_scrub", "--toggle-collect=*::UsageCounter>::work"]);
+        command.arg("--collect-atstart=yes");
         command.arg(format!("--callgrind-out-file={}", self.0.join("dump").display())).arg(program);
         command
     }
