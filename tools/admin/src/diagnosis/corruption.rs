@@ -7,8 +7,17 @@ use super::units::counted;
 use super::{Cause, Finding, Severity};
 use crate::snapshot::BrokerState;
 
+fn report_of(broker: &BrokerState) -> Option<CorruptionReport> {
+    serde_json::from_str(broker.runtime_entry(CORRUPTION_ENTRY)?).ok()
+}
+
+/// Whether consumers of a broker may be waiting for a repair. They do not wait for missing files.
+pub(super) fn may_await_repair(broker: &BrokerState) -> bool {
+    report_of(broker).is_some_and(|report| report.unrepaired > report.missing_files)
+}
+
 pub(super) fn corrupt_data(broker: &BrokerState) -> Option<Finding> {
-    let report: CorruptionReport = serde_json::from_str(broker.runtime_entry(CORRUPTION_ENTRY)?).ok()?;
+    let report = report_of(broker)?;
     let (severity, summary, advice) = match report.unrepaired {
         0 => (
             Severity::Warning,
@@ -28,8 +37,7 @@ pub(super) fn corrupt_data(broker: &BrokerState) -> Option<Finding> {
             Severity::Critical,
             format!("It has corrupt data in {}, so messages cannot be delivered.", counted(unrepaired, "place")),
             "Start a broker of the replica group that has an intact copy: the repair is automatic. Without one, send \
-             the messages again. Then replace the disk. Consumers wait for the repair for up to 2 minutes, so their \
-             queues can look stuck.",
+             the messages again. Then replace the disk.",
         ),
     };
     Some(about(broker, Cause::CorruptData, severity, summary).evidence(report.findings).advice(advice))

@@ -206,6 +206,26 @@ fn a_pull_consumer_is_judged_by_its_reads_until_a_commit_is_overdue() {
 }
 
 #[test]
+fn a_stuck_queue_names_a_repair_on_its_own_broker() {
+    for (name, report, is_named) in [
+        ("a", r#"{"unrepaired":1}"#, true),
+        ("b", r#"{"unrepaired":1}"#, false),
+        ("a", r#"{"repaired":1}"#, false),
+        ("a", r#"{"unrepaired":1,"missingFiles":1}"#, false),
+    ] {
+        let mut group = busy();
+        stall(&mut group, 1);
+        group.topics[0].queues[0].broker = "a".into();
+        let mut broker = BrokerState { name: name.into(), ..BrokerState::default() };
+        broker.runtime.get_or_insert_default().table.insert("corruptData".into(), report.into());
+        let snapshot = Snapshot { brokers: vec![broker], groups: vec![group], ..Snapshot::default() };
+        let findings = diagnose(&snapshot, &Thresholds::default());
+        let stuck = findings.iter().find(|finding| finding.cause == StuckQueue).unwrap();
+        assert_eq!(stuck.advice.starts_with("The broker has corrupt data"), is_named, "{name} {report}");
+    }
+}
+
+#[test]
 fn each_state_of_a_cluster_has_its_cause() {
     fn runtime(snapshot: &mut Snapshot) -> &mut RuntimeStats {
         snapshot.brokers[0].runtime.get_or_insert_default()

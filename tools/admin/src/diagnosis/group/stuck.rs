@@ -7,6 +7,7 @@ use remoting::body::diagnostics::TopicReset;
 
 use super::{Case, LONG_STALL, name, stalled, wait_time};
 use crate::CommandLine;
+use crate::diagnosis::corruption::may_await_repair;
 use crate::diagnosis::units::{counted, duration};
 use crate::diagnosis::{Cause, Finding, MAX_LIST_LINES, OBSERVATION_TIME, Severity};
 use crate::offsets::MessageSkip;
@@ -14,6 +15,8 @@ use crate::snapshot::{GroupTopic, MemberStall, Mode, QueueState, Receipt};
 
 /// A reset reaches a consumer that pulls within this time.
 const MAX_RESET_DELAY: Duration = Duration::from_secs(60);
+const REPAIR_ADVICE: &str = "The broker has corrupt data, and consumers wait for its repair for up to 2 minutes. Follow the \
+                             advice of that finding first, and the rest of this one only if the queue stays stuck.";
 
 /// The oldest message of a stuck queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,6 +133,11 @@ impl Case<'_> {
                 .to_owned(),
         };
         let mut sentences = Vec::new();
+        let mut brokers = self.snapshot.iter().flat_map(|snapshot| &snapshot.brokers);
+        if brokers.any(|broker| stuck.iter().any(|(_, queue)| queue.broker == broker.name) && may_await_repair(broker))
+        {
+            sentences.push(REPAIR_ADVICE.to_owned());
+        }
         for advice in stuck.iter().take(MAX_LIST_LINES).map(advise) {
             if !sentences.contains(&advice) {
                 sentences.push(advice);
