@@ -58,7 +58,8 @@ pub(crate) async fn metric(cluster: &Cluster, broker: usize, name: &str, label: 
     values.iter().sum::<f64>() as u64
 }
 
-/// The number of findings in a kind of file; in all with "".
+/// The number of findings in a kind of file; in all with "". A place in the commit log can count twice: a reader that saw
+/// the corrupt bytes just before their repair reports them again, so that it waits and does not skip the message.
 pub(crate) async fn findings(cluster: &Cluster, broker: usize, file: &str) -> u64 {
     metric(cluster, broker, "rocketmq_storage_corruptions_total", file).await
 }

@@ -294,7 +294,8 @@ async fn a_full_disk_does_not_stop_a_repair() {
     damage::Damage::FlippedByte.apply(&damage::files(&store.join("consumequeue/T"))[0], 20 * 50 + 10);
     assert_eq!(difference(&bodies(&cluster, 0, "T", 0).await, &sent), None);
     // A rebuilt entry is readable at once, and counts as repaired after its fsync.
-    cluster.wait("both findings", async || (findings(&cluster, 0, "").await >= 2).then_some(())).await;
-    assert_eq!((findings(&cluster, 0, "").await, unrepaired(&cluster, 0).await), (2, 0));
+    cluster.wait("the entry", async || (findings(&cluster, 0, "consumequeue").await == 1).then_some(())).await;
+    assert!(findings(&cluster, 0, "commitlog").await > 0);
+    cluster.wait("the repairs", async || (unrepaired(&cluster, 0).await == 0).then_some(())).await;
     cluster.broker(0).kill();
 }

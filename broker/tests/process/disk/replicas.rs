@@ -99,7 +99,8 @@ async fn a_new_replica_gets_past_the_masters_corruption_and_a_third_one_repairs_
     assert_eq!(difference(&bodies(&cluster, master, "T", 0).await, &sent), None);
     cluster.elect(new).await;
     assert_eq!(difference(&bodies(&cluster, new, "T", 0).await, &sent), None);
-    assert_eq!((findings(&cluster, master, "commitlog").await, unrepaired(&cluster, master).await), (4, 0));
+    assert!(findings(&cluster, master, "commitlog").await >= 4);
+    assert_eq!(unrepaired(&cluster, master).await, 0);
     cluster.stop().await;
 }
 
