@@ -109,7 +109,8 @@ async fn relay_with_one_wrong_byte(listener: TcpListener, master: SocketAddr) {
     let connect = async || (listener.accept().await.unwrap().0, TcpStream::connect(master).await.unwrap());
     {
         let (mut slave, mut master) = connect().await;
-        let ((mut reports, mut to_slave), (mut frames, mut to_master)) = (slave.split(), master.split());
+        let (mut reports, mut to_slave) = slave.split();
+        let (mut frames, mut to_master) = master.split();
         let corrupt = async {
             let mut bytes = vec![0; 4096];
             frames.read_exact(&mut bytes).await?;
