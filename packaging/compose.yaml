@@ -13,7 +13,7 @@
 name: ferromq
 
 x-server: &server
-  image: ${FERROMQ_IMAGE:-ferromq:0.8.0}
+  image: ${FERROMQ_IMAGE:-ferromq:0.9.0}
   restart: unless-stopped
   stop_grace_period: 2m
   read_only: true

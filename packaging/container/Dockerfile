@@ -28,7 +28,7 @@ ENV HOME=/home/rocketmq \
     ROCKETMQ_VERSION=5.5.0
 LABEL org.opencontainers.image.title="FerroMQ" \
       org.opencontainers.image.description="A replacement for the servers of Apache RocketMQ" \
-      org.opencontainers.image.version="0.8.0" \
+      org.opencontainers.image.version="0.9.0" \
       org.opencontainers.image.licenses="Apache-2.0 AND BSD-3-Clause AND GPL-2.0-only AND GPL-3.0-or-later AND LGPL-2.1-or-later AND MIT AND MPL-2.0"
 EXPOSE 9876 10909 10911 10912
 # Kubernetes accepts runAsNonRoot only with a number.

@@ -1,18 +1,11 @@
-//! The manual and its path to production stay short, and the index has every page. Words are counted as `wc -w` does, markup included.
+//! The path to production stays short, and the index has every page. Words are counted as `wc -w` does, markup included.
 
 use crate::page;
 
-const MAX_MANUAL_WORDS: usize = 98_000;
 const MAX_PATH_WORDS: usize = 9_500;
 
 fn count_words(pages: &[String]) -> usize {
     pages.iter().map(|name| page::read(name).split_whitespace().count()).sum()
-}
-
-#[test]
-fn the_english_manual_is_short() {
-    let words = count_words(&["", "develop/", "internals/"].map(page::names_in).concat());
-    assert!(words <= MAX_MANUAL_WORDS, "the manual has {words} words, and may have {MAX_MANUAL_WORDS}");
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 
 use crate::{target, workspace};
 
-/// The commit of the last release, 0.7.0, whose servers the slow tests start.
-pub const LAST_RELEASE: &str = "929eed73";
+/// The commit of the last release, 0.8.0, whose servers the slow tests start.
+pub const LAST_RELEASE: &str = "7cfdcaa4";
 
 /// A profile of the revision's own `Cargo.toml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use admin::PerBroker;
 use http::StatusCode;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use parking_lot::Mutex;
 
 pub(crate) use self::submissions::Submissions;
@@ -35,7 +35,7 @@ const MAX_RESULT_BYTES: usize = 4 << 20;
 /// What a destructive action would do.
 pub(crate) struct Preview {
     title: String,
-    effect: Markup,
+    effect: Html,
     command: String,
     button: &'static str,
     cancel: Url,
@@ -46,7 +46,7 @@ impl Preview {
     /// `command` is the equivalent mqadmin command, `button` the verb that confirms, and `cancel` the previous page.
     pub(crate) fn new(
         title: impl Into<String>,
-        effect: Markup,
+        effect: Html,
         command: impl Display,
         button: &'static str,
         cancel: Url,
@@ -104,7 +104,7 @@ pub(crate) fn outdated() -> Failure {
 }
 
 /// Returns the field of a form that gets a preview only if its action returns [`outdated`].
-pub(crate) fn skip_preview() -> Markup {
+pub(crate) fn skip_preview() -> Html {
     form::hidden(CONFIRMED_FIELD, WITHOUT_PREVIEW)
 }
 
@@ -117,15 +117,15 @@ fn hash(state: &impl Hash) -> u64 {
 /// The result of an action.
 pub(crate) struct Done {
     tone: Tone,
-    message: Markup,
+    message: Html,
     command: Option<String>,
     next: Url,
 }
 
 impl Done {
     /// `message` is shown at the top of the page `next`. It may contain a form, such as one that undoes the action.
-    pub(crate) fn new(message: impl Render, next: Url) -> Done {
-        Done { tone: Tone::Good, message: message.render(), command: None, next }
+    pub(crate) fn new(message: impl ToHtml, next: Url) -> Done {
+        Done { tone: Tone::Good, message: message.to_html(), command: None, next }
     }
 
     /// Adds the equivalent mqadmin command.
@@ -166,7 +166,8 @@ struct StoredResult {
     id: Token,
     /// The CSRF token of the session that may see it.
     owner: Token,
-    notice: Markup,
+    /// The rendered HTML of the notice.
+    notice: String,
 }
 
 /// Responds to a POST whose token has been checked.
@@ -197,20 +198,20 @@ async fn act(request: &Request, apply: Handler<Done>) -> Result<Url, Failure> {
     let Done { tone, message, command, next } = outcome?;
     let notice = ui::notice(tone, html! { (message) @if let Some(command) = command { (ui::command(command)) } });
     let mut results = request.app().results.0.lock();
-    results.push_front(StoredResult { id: id.clone(), owner: request.csrf_token().clone(), notice });
+    results.push_front(StoredResult { id: id.clone(), owner: request.csrf_token().clone(), notice: notice.into() });
     let mut bytes = 0;
     results.retain(|result| {
         let fits = bytes < MAX_RESULT_BYTES;
-        bytes += result.notice.0.capacity() + size_of::<StoredResult>();
+        bytes += result.notice.capacity() + size_of::<StoredResult>();
         fits
     });
     Ok(next.with(RESULT_PARAMETER, id))
 }
 
 /// The result that the URL of a page refers to.
-pub(crate) fn result(request: &Request) -> Option<Markup> {
+pub(crate) fn result(request: &Request) -> Option<Html> {
     let id = request.get(RESULT_PARAMETER)?;
     let results = request.app().results.0.lock();
     let result = results.iter().find(|result| result.id.matches(id) && result.owner == *request.csrf_token())?;
-    Some(result.notice.clone())
+    Some(Html::from_already_escaped(result.notice.clone()))
 }

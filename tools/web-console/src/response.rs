@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, StatusCode};
 use http_body_util::Full;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::action;
 use crate::request::Request;
@@ -132,7 +132,7 @@ impl From<admin::Error> for Failure {
     }
 }
 
-pub(crate) fn html(status: StatusCode, document: Markup) -> HttpResponse {
+pub(crate) fn html(status: StatusCode, document: Html) -> HttpResponse {
     with_body(status, "text/html; charset=utf-8", document.into_string())
 }
 

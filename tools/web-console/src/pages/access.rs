@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin::access::{Acl, Operation, Permissions, PolicyEntry, User};
 use admin::{Broker, PerBroker, Replicas, Target};
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::ResponseCode;
 use remoting::body::diagnostics::Denial;
 
@@ -93,7 +93,7 @@ fn url(cluster: &str) -> Url {
 }
 
 /// Brokers without a metadata provider respond with a system error that does not say so.
-fn not_set_up<T>(request: &Request, lists: &PerBroker<T>) -> Option<Markup> {
+fn not_set_up<T>(request: &Request, lists: &PerBroker<T>) -> Option<Html> {
     let lacks_provider = lists.failures().any(|(_, error)| error.code() == Some(ResponseCode::SYSTEM_ERROR));
     (request.user().is_none() && lacks_provider && lists.successes().next().is_none()).then(|| {
         let hint = html! {
@@ -105,7 +105,7 @@ fn not_set_up<T>(request: &Request, lists: &PerBroker<T>) -> Option<Markup> {
 }
 
 /// The failures of brokers, and the content if any broker has responded.
-fn or_failures<T>(what: &str, lists: &PerBroker<T>, content: impl FnOnce() -> Markup) -> Markup {
+fn or_failures<T>(what: &str, lists: &PerBroker<T>, content: impl FnOnce() -> Html) -> Html {
     html! {
         @for (broker, error) in lists.failures() { (ui::unavailable(html! { (what) " of " (broker.name) }, error)) }
         @if lists.successes().next().is_some() { (content()) }
@@ -134,7 +134,7 @@ impl<'a, T: Ord> Shared<'a, T> {
             .collect()
     }
 
-    fn warning(&self) -> Markup {
+    fn warning(&self) -> Html {
         html! {
             @if !self.is_everywhere { " " (ui::badge(Tone::Warning, html! { "only on " (self.brokers.join(", ")) })) }
         }
@@ -148,12 +148,7 @@ struct Account<'a> {
     is_disabled: bool,
 }
 
-fn users<'a>(
-    request: &Request,
-    cluster: &Cluster,
-    lists: &'a PerBroker<Vec<User>>,
-    permissions: &Permissions,
-) -> Markup {
+fn users<'a>(request: &Request, cluster: &Cluster, lists: &'a PerBroker<Vec<User>>, permissions: &Permissions) -> Html {
     type Row<'a> = Shared<'a, Account<'a>>;
     let account =
         |user: &'a User| Account { name: &user.username, is_super: user.is_super(), is_disabled: user.is_disabled() };
@@ -232,7 +227,7 @@ fn rule_table<'a>(rows: Vec<RuleRow<'a>>) -> Table<'a, RuleRow<'a>> {
         .column(Column::text("Source IPs", sources))
 }
 
-fn policies(request: &Request, cluster: &Cluster, lists: &PerBroker<Vec<Acl>>, permissions: &Permissions) -> Markup {
+fn policies(request: &Request, cluster: &Cluster, lists: &PerBroker<Vec<Acl>>, permissions: &Permissions) -> Html {
     let delete = |row: &RuleRow<'_>| {
         let fields = [("subject", row.value.subject), ("resource", row.value.resource)];
         edit::delete_button(request, permissions, "/access/delete-rule", cluster, &fields)
@@ -244,7 +239,7 @@ fn policies(request: &Request, cluster: &Cluster, lists: &PerBroker<Vec<Acl>>, p
         .render(request)
 }
 
-async fn denials(request: &Request, cluster: &Cluster) -> Result<Markup, Failure> {
+async fn denials(request: &Request, cluster: &Cluster) -> Result<Html, Failure> {
     let admin = request.admin();
     let brokers = admin.brokers(&Target::Cluster(cluster.name.clone()), Replicas::All).await?;
     let read = |broker: Broker| async move {

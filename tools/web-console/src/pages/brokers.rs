@@ -12,7 +12,7 @@ use admin::diagnosis::{Finding, Subject, Thresholds};
 use admin::snapshot::{BrokerState, NameServer, Snapshot};
 use admin::{Admin, Error};
 use futures_util::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::body::epochs::EpochRange;
 
 use super::findings;
@@ -119,11 +119,11 @@ async fn epochs(admin: &Admin, broker: &BrokerState) -> Option<Vec<EpochRange>> 
     }
 }
 
-fn epoch(epochs: &Option<Vec<EpochRange>>) -> Markup {
+fn epoch(epochs: &Option<Vec<EpochRange>>) -> Html {
     ui::or_unknown(epochs.as_ref().map(|epochs| epochs.last().map_or_else(ui::none, |last| html! { (last.epoch) })))
 }
 
-fn role(broker: &BrokerState) -> Markup {
+fn role(broker: &BrokerState) -> Html {
     match broker {
         _ if broker.missing_since.is_some() => ui::badge(Tone::Critical, "Not registered"),
         _ if broker.unreachable.is_some() => ui::badge(Tone::Critical, "Unreachable"),
@@ -133,7 +133,7 @@ fn role(broker: &BrokerState) -> Markup {
 }
 
 /// The replicas of a master's group that are in sync, counting the master.
-fn in_sync(snapshot: &Snapshot, broker: &BrokerState) -> Markup {
+fn in_sync(snapshot: &Snapshot, broker: &BrokerState) -> Html {
     if broker.unreachable.is_none() && !broker.is_master() {
         return ui::none();
     }
@@ -146,7 +146,7 @@ fn in_sync(snapshot: &Snapshot, broker: &BrokerState) -> Markup {
 }
 
 /// How far a slave is behind its master; for a master, how far its slowest slave is.
-fn replication_lag(snapshot: &Snapshot, broker: &BrokerState) -> Markup {
+fn replication_lag(snapshot: &Snapshot, broker: &BrokerState) -> Html {
     let end = |broker: &BrokerState| broker.runtime.as_ref()?.commit_log_max_offset;
     let group = || snapshot.brokers.iter().filter(|other| other.name == broker.name);
     let master_end = group().find(|other| other.is_master()).and_then(end);
@@ -162,7 +162,7 @@ fn disk_tone(usage: f64) -> Tone {
 }
 
 /// The fullest disk of some brokers, and when the first one will be full.
-pub(super) fn disk_tile<'a>(brokers: impl Iterator<Item = &'a BrokerState> + Clone) -> Markup {
+pub(super) fn disk_tile<'a>(brokers: impl Iterator<Item = &'a BrokerState> + Clone) -> Html {
     let usage = brokers.clone().filter_map(BrokerState::disk_usage).reduce(f64::max);
     let is_known = brokers.clone().all(|broker| broker.disk_usage().is_some());
     let forecast = match brokers.filter_map(|broker| broker.time_until_disk_full).min() {

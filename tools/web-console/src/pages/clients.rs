@@ -7,7 +7,7 @@ use admin::clients::{ProducerTable, version_name};
 use admin::snapshot::Snapshot;
 use admin::{Broker, PerBroker, Replicas, Target, time};
 use config::system_names::INNER_PRODUCER_GROUP;
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::body::diagnostics::{KeyReport, Throttle};
 
 use super::messages::list::excerpt;
@@ -94,7 +94,7 @@ fn library(language: &str, version: Option<i32>) -> String {
     format!("{} {}", excerpt(language), version.as_deref().unwrap_or("gRPC"))
 }
 
-fn connections(request: &Request, clients: &[Client<'_>]) -> Markup {
+fn connections(request: &Request, clients: &[Client<'_>]) -> Html {
     let role =
         |client: &&Client<'_>| ui::badge(Tone::Neutral, if client.is_consumer { "Consumer" } else { "Producer" });
     let group = |client: &&Client<'_>| match client.is_consumer {
@@ -125,7 +125,7 @@ fn connections(request: &Request, clients: &[Client<'_>]) -> Markup {
         .render(request)
 }
 
-fn versions(request: &Request, clients: &[Client<'_>]) -> Markup {
+fn versions(request: &Request, clients: &[Client<'_>]) -> Html {
     let mut counts = BTreeMap::<&str, [usize; 2]>::new();
     for client in clients {
         counts.entry(&client.library).or_default()[usize::from(client.is_consumer)] += 1;
@@ -148,7 +148,7 @@ fn versions(request: &Request, clients: &[Client<'_>]) -> Markup {
         .render(request)
 }
 
-async fn quotas(request: &Request, brokers: Vec<Broker>) -> Markup {
+async fn quotas(request: &Request, brokers: Vec<Broker>) -> Html {
     let admin = request.admin();
     let read = |broker: Broker| async move {
         let (keys, rejections) =
@@ -211,11 +211,11 @@ pub(super) fn ago(age: Duration) -> String {
     format::age(time::now().saturating_sub(time::millis(age)))
 }
 
-fn optional(text: Option<&str>) -> Markup {
+fn optional(text: Option<&str>) -> Html {
     text.map_or_else(ui::none, |text| html! { span.name { (excerpt(text)) } })
 }
 
-fn no_clients() -> Markup {
+fn no_clients() -> Html {
     ui::empty(Icon::CLIENTS, "No clients to show", "Producers and consumers appear with their first heartbeat.")
 }
 

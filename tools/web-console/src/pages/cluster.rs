@@ -2,7 +2,7 @@
 
 use admin::snapshot::{Count, Snapshot};
 use admin::{Broker, Replicas, Target};
-use maud::Markup;
+use maud::Html;
 
 use crate::request::Request;
 use crate::response::Failure;
@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// The form field `cluster`, which is visible only if there is a choice.
-    pub(super) fn field(&self) -> Markup {
+    pub(super) fn field(&self) -> Html {
         if self.names.len() == 1 {
             return form::hidden("cluster", &self.name);
         }

@@ -15,7 +15,7 @@ use admin::snapshot::{Count, Snapshot};
 use admin::time;
 use admin::topics::DEAD_LETTER_PREFIX;
 use futures_util::{StreamExt, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(crate) use self::jobs::Jobs;
 pub(super) use self::replay::button as replay_button;
@@ -61,7 +61,7 @@ async fn is_group_deleted(request: &Request, group: &str) -> bool {
 }
 
 /// The number of pending dead letters. `rest` is the part of the brokers that have not reported.
-fn pending_sum(count: PendingCount, rest: Count) -> Markup {
+fn pending_sum(count: PendingCount, rest: Count) -> Html {
     match rest {
         Count::Exact(_) => html! { (count) },
         _ => ui::sum(Count::Exact(count.upper_bound()) + rest),
@@ -129,7 +129,7 @@ fn groups(snapshot: &Snapshot) -> Vec<Row<'_>> {
     rows
 }
 
-fn table(request: &Request, rows: Vec<Row<'_>>, sample: &Sample, rest: Count) -> Markup {
+fn table(request: &Request, rows: Vec<Row<'_>>, sample: &Sample, rest: Count) -> Html {
     let snapshot = &sample.snapshot;
     let age = |title, time: fn(&DeadLetters) -> Option<i64>| {
         let cell = move |row: &Row<'_>| ui::or_unknown(row.details.as_ref().map(|details| age_or_none(time(details))));
@@ -172,7 +172,7 @@ fn table(request: &Request, rows: Vec<Row<'_>>, sample: &Sample, rest: Count) ->
         .render(request)
 }
 
-fn age_or_none(time: Option<i64>) -> Markup {
+fn age_or_none(time: Option<i64>) -> Html {
     time.map_or_else(ui::none, |time| html! { (format::age(time)) })
 }
 

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use admin::diagnosis::{Finding, Severity, Subject};
 use admin::text::shell_quote;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::request::Request;
 use crate::sampler::{AuditState, Sample};
@@ -21,7 +21,7 @@ pub(super) fn tone(finding: &Finding) -> Tone {
 }
 
 /// Says that the problems may be out of date. Each page that shows problems begins with this.
-pub(super) fn audit_notice(sample: &Sample) -> Markup {
+pub(super) fn audit_notice(sample: &Sample) -> Html {
     match sample.audit_state {
         AuditState::Current => html! {},
         AuditState::Reused(time) => html! {
@@ -35,7 +35,7 @@ pub(super) fn audit_notice(sample: &Sample) -> Markup {
 }
 
 /// The kind of a problem.
-pub(super) fn badge(finding: &Finding) -> Markup {
+pub(super) fn badge(finding: &Finding) -> Html {
     ui::badge(tone(finding), finding.cause.title())
 }
 
@@ -61,7 +61,7 @@ pub(super) fn fold<'a>(findings: impl IntoIterator<Item = &'a Finding>) -> Vec<V
 }
 
 /// A list of links to the causes of problems, with one row for each result of [`fold`].
-pub(super) fn links(folds: &[Vec<&Finding>]) -> Markup {
+pub(super) fn links(folds: &[Vec<&Finding>]) -> Html {
     html! {
         ul.rows {
             @for fold in folds {
@@ -75,7 +75,7 @@ pub(super) fn links(folds: &[Vec<&Finding>]) -> Markup {
     }
 }
 
-fn link(finding: &Finding) -> Markup {
+fn link(finding: &Finding) -> Html {
     html! {
         li.(tone(finding).class()) {
             a href=(url(finding)) data-cause=(finding.cause.name()) { (row(finding, &finding.subject, &finding.summary)) }
@@ -83,7 +83,7 @@ fn link(finding: &Finding) -> Markup {
     }
 }
 
-fn folded_links(first: &Finding, all: &[&Finding]) -> Markup {
+fn folded_links(first: &Finding, all: &[&Finding]) -> Html {
     let (shown, count) = (&all[..all.len().min(MAX_LINKS_PER_FOLD)], format::count(all.len()));
     let mut subjects = Vec::from_iter(shown.iter().map(|finding| finding.subject.to_string()));
     subjects.dedup();
@@ -103,7 +103,7 @@ fn folded_links(first: &Finding, all: &[&Finding]) -> Markup {
     }
 }
 
-fn row(finding: &Finding, about: impl Display, text: &str) -> Markup {
+fn row(finding: &Finding, about: impl Display, text: &str) -> Html {
     html! {
         (tone(finding).icon())
         div.text {
@@ -116,7 +116,7 @@ fn row(finding: &Finding, about: impl Display, text: &str) -> Markup {
 }
 
 /// A problem with its evidence, the advice, and the buttons for that advice.
-pub(super) fn explain(request: &Request, finding: &Finding, actions: Markup) -> Markup {
+pub(super) fn explain(request: &Request, finding: &Finding, actions: Html) -> Html {
     let name_servers = request.admin().settings().name_servers.join(";");
     html! {
         section.finding.(tone(finding).class()) data-cause=(finding.cause.name()) {

@@ -14,7 +14,7 @@ use admin::access::Operation;
 use admin::diagnosis::{Finding, Subject};
 use admin::history::Series;
 use admin::snapshot::{Count, GroupState, Mode, Snapshot};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::findings;
 use crate::request::Request;
@@ -101,7 +101,7 @@ async fn groups(request: &Request) -> Result<Response, Failure> {
 }
 
 /// Warns if a broker has not reported its topics and groups.
-pub(super) fn incomplete(snapshot: &Snapshot) -> Markup {
+pub(super) fn incomplete(snapshot: &Snapshot) -> Html {
     html! {
         @if !snapshot.complete {
             (ui::notice(Tone::Warning, html! {
@@ -121,7 +121,7 @@ pub(super) fn unreported(snapshot: &Snapshot) -> String {
 }
 
 /// The main cause of a group's lag, or that it has none.
-fn status(sample: &Sample, group: &GroupState, cause: Option<&Finding>) -> Markup {
+fn status(sample: &Sample, group: &GroupState, cause: Option<&Finding>) -> Html {
     match cause {
         Some(finding) => findings::badge(finding),
         None if sample.is_auditing() => ui::unknown(),
@@ -133,11 +133,11 @@ fn status(sample: &Sample, group: &GroupState, cause: Option<&Finding>) -> Marku
 }
 
 /// Stands for an empty list from which brokers may have left groups out.
-pub(super) fn no_visible_groups() -> Markup {
+pub(super) fn no_visible_groups() -> Html {
     ui::empty(Icon::GROUPS, "No consumer groups that you may see", "Your user needs the permission Get on a group.")
 }
 
-pub(super) fn no_groups(snapshot: &Snapshot) -> Markup {
+pub(super) fn no_groups(snapshot: &Snapshot) -> Html {
     match snapshot.complete && !snapshot.brokers.is_empty() {
         true if snapshot.restricted => no_visible_groups(),
         true => ui::empty(Icon::GROUPS, "No consumer groups", "A group appears when its first consumer connects."),
@@ -146,26 +146,26 @@ pub(super) fn no_groups(snapshot: &Snapshot) -> Markup {
 }
 
 /// A rate, which needs two samples.
-pub(super) fn rate(sample: &Sample, rate: Option<f64>) -> Markup {
+pub(super) fn rate(sample: &Sample, rate: Option<f64>) -> Html {
     match rate {
         None if sample.is_measuring && sample.snapshot.complete => html! { span.muted { "measuring" } },
         rate => ui::or_unknown(rate.map(format::rate)),
     }
 }
 
-pub(super) fn lag_time(group: &GroupState) -> Markup {
+pub(super) fn lag_time(group: &GroupState) -> Html {
     let prefix = if group.lag.exact().is_some() { "" } else { "≥ " };
     let time = group.lag_time.filter(|_| group.lag != Count::Unknown);
     ui::or_unknown(time.map(|time| format!("{prefix}{}", format::duration(time))))
 }
 
-pub(super) fn lag_with_trend(sample: &Sample, group: &GroupState) -> Markup {
+pub(super) fn lag_with_trend(sample: &Sample, group: &GroupState) -> Html {
     let points = sample.series(Series::GroupLag(&group.name));
     let recent = &points[points.len().saturating_sub(SPARKLINE_POINTS)..];
     html! { div.inline { (ui::sum(group.lag)) (chart::sparkline_up_to(Tone::Info, recent, SPARKLINE_MIN_TOP)) } }
 }
 
-fn dead_letters(group: &GroupState) -> Markup {
+fn dead_letters(group: &GroupState) -> Html {
     match group.dead_letters.lower_bound() {
         0 => ui::sum(group.dead_letters),
         _ => html! { a href=(Url::new("/dead-letters").with("group", &group.name)) { (group.dead_letters) } },

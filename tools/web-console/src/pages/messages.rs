@@ -10,7 +10,7 @@ mod timeline;
 use admin::messages::{Filter, Message, Order, Search, SearchPage};
 use admin::snapshot::TopicKind;
 use admin::time;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::request::Request;
 use crate::response::{Failure, Response};
@@ -63,7 +63,7 @@ async fn page(request: &Request) -> Result<Response, Failure> {
     let sample = sample.ok();
     let unsearched = match request.get("topic") {
         Some(topic) => list::unsearched_brokers(request, topic).await,
-        None => Markup::default(),
+        None => Html::default(),
     };
     let body = html! {
         @if let Some(sample) = &sample { (super::groups::incomplete(&sample.snapshot)) }
@@ -77,7 +77,7 @@ async fn page(request: &Request) -> Result<Response, Failure> {
     Ok(Page::new("Messages", body).subtitle("Browsing never moves a consumer offset.").actions(actions).into())
 }
 
-fn search_form(request: &Request, sample: Option<&Sample>) -> Markup {
+fn search_form(request: &Request, sample: Option<&Sample>) -> Html {
     let topics = sample.iter().flat_map(|sample| &sample.snapshot.topics);
     // The script asks for the suggestions that match the typed text.
     let typed = request.text("suggest").to_ascii_lowercase();
@@ -108,7 +108,7 @@ fn search_form(request: &Request, sample: Option<&Sample>) -> Markup {
     }
 }
 
-async fn results(request: &Request) -> Result<Markup, Failure> {
+async fn results(request: &Request) -> Result<Html, Failure> {
     let order = if request.get("order") == Some("oldest") { Order::OldestFirst } else { Order::NewestFirst };
     let mut search = Search::new(request.get("topic").unwrap_or_default(), order);
     search.from = timestamp(request, "from", "From")?;
@@ -135,7 +135,7 @@ async fn results(request: &Request) -> Result<Markup, Failure> {
     Ok(scan_results(request, &search, &page))
 }
 
-fn scan_results(request: &Request, search: &Search, page: &SearchPage) -> Markup {
+fn scan_results(request: &Request, search: &Search, page: &SearchPage) -> Html {
     let empty = match (page.remaining, page.failures.is_empty()) {
         (0, true) => ui::empty(Icon::SEARCH, "No messages", "The scan has reached the end of the range."),
         (0, false) if page.failures.iter().all(admin::Error::is_denied) => {

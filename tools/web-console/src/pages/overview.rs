@@ -7,7 +7,7 @@ use admin::diagnosis::{Finding, Severity};
 use admin::history::Series;
 use admin::producer::NewMessage;
 use admin::snapshot::{Count, GroupState, Snapshot, TopicKind};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{brokers, findings, groups};
 use crate::action::Done;
@@ -55,7 +55,7 @@ async fn overview(request: &Request) -> Result<Response, Failure> {
     Ok(Page::new("Overview", body).subtitle(subtitle).live().into())
 }
 
-fn problem_list(sample: &Sample) -> Markup {
+fn problem_list(sample: &Sample) -> Html {
     let all = &sample.findings;
     let problems = all.iter().filter(|finding| finding.severity > Severity::Info).count();
     let notes = all.len() - problems;
@@ -79,7 +79,7 @@ fn problem_list(sample: &Sample) -> Markup {
     }
 }
 
-fn first_steps(request: &Request) -> Markup {
+fn first_steps(request: &Request) -> Html {
     let button = form::submit(html! { (Icon::SEND) "Send a test message" });
     let body = html! {
         p { "Send a message to " code { (TEST_TOPIC) } " from here, or from a terminal." }
@@ -89,7 +89,7 @@ fn first_steps(request: &Request) -> Markup {
     html! { div.card { (ui::empty(Icon::MESSAGES, "No topics yet", body)) } }
 }
 
-fn tiles(sample: &Sample) -> Markup {
+fn tiles(sample: &Sample) -> Html {
     let snapshot = &sample.snapshot;
     let reachable = snapshot.brokers.iter().filter(|broker| broker.unreachable.is_none()).count();
     let is_whole = reachable == snapshot.brokers.len() && reachable > 0;
@@ -109,7 +109,7 @@ fn tiles(sample: &Sample) -> Markup {
     }
 }
 
-fn worst_lag(snapshot: &Snapshot) -> Markup {
+fn worst_lag(snapshot: &Snapshot) -> Html {
     let is_known = snapshot.complete && snapshot.groups.iter().all(|group| group.lag.exact().is_some());
     let lagging = snapshot.groups.iter().filter(|group| group.lag.lower_bound() > 0);
     match lagging.max_by_key(|group| group.lag_time) {
@@ -123,7 +123,7 @@ fn worst_lag(snapshot: &Snapshot) -> Markup {
     }
 }
 
-fn worst_groups(request: &Request, sample: &Sample) -> Markup {
+fn worst_groups(request: &Request, sample: &Sample) -> Html {
     let mut worst: Vec<_> = sample.snapshot.groups.iter().collect();
     worst.sort_by_key(|group| Reverse((group.lag != Count::Exact(0), group.lag_time, group.lag.lower_bound())));
     Table::new(worst.into_iter().take(MAX_GROUPS))

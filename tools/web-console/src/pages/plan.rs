@@ -5,7 +5,7 @@ mod retry_delays;
 
 use admin::metadata::{Change, Difference, Hazard, Kind, Patch, Plan, Record};
 use admin::{Broker, Error};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::fields::{Field, Setting};
 use crate::action::{self, Done, Preview};
@@ -61,7 +61,7 @@ impl<'a> FormPlan<'a> {
     }
 
     /// Returns the preview. `warnings` follow the hazards of the plan.
-    pub(super) fn preview(&self, title: String, warnings: Markup, cancel: Url) -> Preview {
+    pub(super) fn preview(&self, title: String, warnings: Html, cancel: Url) -> Preview {
         let effect = html! {
             (absent_brokers(self.plan.unreachable.iter().map(|(broker, _)| broker)))
             @for hazard in &self.plan.hazards {
@@ -88,7 +88,7 @@ impl<'a> FormPlan<'a> {
     }
 
     /// Makes the changes, if they are those of the preview. Only a record that no broker can have needs no preview.
-    pub(super) async fn execute(&self, message: Markup, next: Url) -> Result<Done, Failure> {
+    pub(super) async fn execute(&self, message: Html, next: Url) -> Result<Done, Failure> {
         let is_new = self.plan.has_no_records() && self.plan.unreachable.is_empty();
         if !is_new {
             action::check_state(self.request, &self.plan.fingerprint())?;
@@ -117,7 +117,7 @@ impl<'a> FormPlan<'a> {
     }
 
     /// Returns a table with each setting that changes on each broker.
-    fn differences(&self) -> Markup {
+    fn differences(&self) -> Html {
         type Row<'a> = (&'a Change, Difference);
         let rows =
             self.changes().iter().flat_map(|change| change.differences().into_iter().map(move |it| (change, it)));
@@ -161,7 +161,7 @@ impl<'a> FormPlan<'a> {
 }
 
 /// Warns of the brokers that an action will miss.
-pub(super) fn absent_brokers<'a>(brokers: impl Iterator<Item = &'a Broker>) -> Markup {
+pub(super) fn absent_brokers<'a>(brokers: impl Iterator<Item = &'a Broker>) -> Html {
     html! {
         @for broker in brokers {
             (ui::notice(Tone::Critical, html! {

@@ -13,7 +13,7 @@ use admin::access::Operation;
 use admin::history::Series;
 use admin::snapshot::{Count, Snapshot, TopicKind, TopicState};
 use admin::topic_sizes::{SizeReports, TotalSize};
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::body::topic::{PERM_READ, PERM_WRITE};
 
 use crate::request::Request;
@@ -53,7 +53,7 @@ async fn list(request: &Request) -> Result<Response, Failure> {
     Ok(Page::new("Topics", body).actions(create).live().into())
 }
 
-fn table(request: &Request, sample: &Sample, sizes: &SizeReports, kind: TopicKind) -> Markup {
+fn table(request: &Request, sample: &Sample, sizes: &SizeReports, kind: TopicKind) -> Html {
     let topics = || sample.snapshot.topics.iter().filter(|topic| topic.kind == kind);
     let sizes: HashMap<_, _> =
         topics().filter_map(|it| Some((&it.name, sizes.total_of(it, &sample.snapshot)?))).collect();

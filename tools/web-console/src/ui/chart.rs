@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Tone, format};
 
@@ -26,12 +26,12 @@ pub(crate) struct Series<'a> {
 }
 
 /// A small line without axes, for a table or a tile.
-pub(crate) fn sparkline(tone: Tone, points: &[Point]) -> Markup {
+pub(crate) fn sparkline(tone: Tone, points: &[Point]) -> Html {
     sparkline_up_to(tone, points, 0.0)
 }
 
 /// A sparkline whose height stands for `top` at least, so that small values look small.
-pub(crate) fn sparkline_up_to(tone: Tone, points: &[Point], top: f64) -> Markup {
+pub(crate) fn sparkline_up_to(tone: Tone, points: &[Point], top: f64) -> Html {
     let Some(mut scale) = Scale::of(points.iter()) else { return html! { svg.sparkline aria-hidden="true" {} } };
     scale.top = scale.top.max(top);
     html! {
@@ -42,7 +42,7 @@ pub(crate) fn sparkline_up_to(tone: Tone, points: &[Point], top: f64) -> Markup 
 }
 
 /// A chart with axes and a legend. `unit` formats a value.
-pub(crate) fn chart(series: &[Series<'_>], unit: fn(f64) -> String) -> Markup {
+pub(crate) fn chart(series: &[Series<'_>], unit: fn(f64) -> String) -> Html {
     let Some(mut scale) = Scale::of(series.iter().flat_map(|series| &series.points)) else {
         return html! { div.chart-placeholder { "No samples yet" } };
     };
@@ -94,7 +94,7 @@ pub(crate) fn chart(series: &[Series<'_>], unit: fn(f64) -> String) -> Markup {
 }
 
 /// A chart of messages per second in and out.
-pub(crate) fn throughput(input: Vec<Point>, output: Vec<Point>) -> Markup {
+pub(crate) fn throughput(input: Vec<Point>, output: Vec<Point>) -> Html {
     let input = Series { label: "In", tone: Tone::Info, points: input };
     chart(&[input, Series { label: "Out", tone: Tone::Good, points: output }], format::compact_rate)
 }
@@ -119,7 +119,7 @@ impl Scale {
         ((time - self.start) as f64 / self.span).max(0.0)
     }
 
-    fn draw(&self, tone: Tone, points: &[Point]) -> Markup {
+    fn draw(&self, tone: Tone, points: &[Point]) -> Html {
         let (mut line, mut area) = (String::new(), String::new());
         for run in points.split(|point| point.1.is_none()).filter(|run| !run.is_empty()) {
             let mut path = String::new();

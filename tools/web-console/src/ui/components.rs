@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use admin::snapshot::Count;
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 
 use super::{Icon, Url};
 use crate::request::Request;
@@ -40,12 +40,12 @@ impl Tone {
 }
 
 /// A box with a heading. A table or a list of class `rows` in it reaches its edges.
-pub(crate) fn card(title: impl Render, body: impl Render) -> Markup {
+pub(crate) fn card(title: impl ToHtml, body: impl ToHtml) -> Html {
     card_with(title, "", body)
 }
 
 /// A card with links or buttons beside its heading.
-pub(crate) fn card_with(title: impl Render, aside: impl Render, body: impl Render) -> Markup {
+pub(crate) fn card_with(title: impl ToHtml, aside: impl ToHtml, body: impl ToHtml) -> Html {
     html! {
         section.card {
             header { h2 { (title) } div.aside { (aside) } }
@@ -55,12 +55,12 @@ pub(crate) fn card_with(title: impl Render, aside: impl Render, body: impl Rende
 }
 
 /// A large figure. Put several into a `div.stats`.
-pub(crate) fn stat(label: &str, value: impl Render, note: impl Render) -> Markup {
+pub(crate) fn stat(label: &str, value: impl ToHtml, note: impl ToHtml) -> Html {
     stat_with(Tone::Neutral, label, value, note)
 }
 
 /// A figure whose color says whether it is a problem.
-pub(crate) fn stat_with(tone: Tone, label: &str, value: impl Render, note: impl Render) -> Markup {
+pub(crate) fn stat_with(tone: Tone, label: &str, value: impl ToHtml, note: impl ToHtml) -> Html {
     html! {
         div.stat.(tone.class()) {
             div.stat-label { (label) }
@@ -70,32 +70,32 @@ pub(crate) fn stat_with(tone: Tone, label: &str, value: impl Render, note: impl 
     }
 }
 
-pub(crate) fn badge(tone: Tone, text: impl Render) -> Markup {
+pub(crate) fn badge(tone: Tone, text: impl ToHtml) -> Html {
     html! { span.badge.(tone.class()) { (text) } }
 }
 
 /// A message across the page.
-pub(crate) fn notice(tone: Tone, body: impl Render) -> Markup {
+pub(crate) fn notice(tone: Tone, body: impl ToHtml) -> Html {
     html! { div.notice.(tone.class()) { (tone.icon()) div { (body) } } }
 }
 
 /// Says that there is nothing to show, and what to do about it.
-pub(crate) fn empty(icon: Icon, title: &str, body: impl Render) -> Markup {
+pub(crate) fn empty(icon: Icon, title: &str, body: impl ToHtml) -> Html {
     html! { div.empty { (icon) h3 { (title) } div { (body) } } }
 }
 
 /// Stands for a value that could not be read. Never show zero in its place.
-pub(crate) fn unknown() -> Markup {
+pub(crate) fn unknown() -> Html {
     html! { span.unknown { "unknown" } }
 }
 
 /// A value, or [`unknown`].
-pub(crate) fn or_unknown(value: Option<impl Render>) -> Markup {
-    value.map_or_else(unknown, |value| value.render())
+pub(crate) fn or_unknown(value: Option<impl ToHtml>) -> Html {
+    value.map_or_else(unknown, |value| value.to_html())
 }
 
 /// A sum over brokers, which may be a lower bound or [`unknown`].
-pub(crate) fn sum(count: Count) -> Markup {
+pub(crate) fn sum(count: Count) -> Html {
     if count == Count::Unknown {
         unknown()
     } else {
@@ -104,27 +104,27 @@ pub(crate) fn sum(count: Count) -> Markup {
 }
 
 /// Stands for a value that does not apply.
-pub(crate) fn none() -> Markup {
+pub(crate) fn none() -> Html {
     html! { span.muted { "–" } }
 }
 
 /// Says why a part of a page is missing.
-pub(crate) fn unavailable(what: impl Render, error: impl Display) -> Markup {
+pub(crate) fn unavailable(what: impl ToHtml, error: impl Display) -> Html {
     notice(Tone::Warning, html! { strong { (what) ": unknown. " } (error) })
 }
 
 /// A link whose text is a user's name for something.
-pub(crate) fn link(url: Url, name: &str) -> Markup {
+pub(crate) fn link(url: Url, name: &str) -> Html {
     html! { a.name href=(url) { (name) } }
 }
 
 /// Labels with their values.
-pub(crate) fn facts<'a>(rows: impl IntoIterator<Item = (&'a str, Markup)>) -> Markup {
+pub(crate) fn facts<'a>(rows: impl IntoIterator<Item = (&'a str, Html)>) -> Html {
     html! { dl.facts { @for (label, value) in rows { div { dt { (label) } dd { (value) } } } } }
 }
 
 /// A bar that is filled to `ratio`, from 0 to 1.
-pub(crate) fn meter(tone: Tone, ratio: f64) -> Markup {
+pub(crate) fn meter(tone: Tone, ratio: f64) -> Html {
     html! {
         svg.meter.(tone.class()) aria-hidden="true" {
             rect width=(format!("{:.1}%", ratio.clamp(0.0, 1.0) * 100.0)) height="100%" {}
@@ -133,7 +133,7 @@ pub(crate) fn meter(tone: Tone, ratio: f64) -> Markup {
 }
 
 /// A shell command with a button that copies it.
-pub(crate) fn command(command: impl Display) -> Markup {
+pub(crate) fn command(command: impl Display) -> Html {
     html! {
         div.command {
             pre tabindex="0" { code { (command) } }
@@ -158,15 +158,15 @@ impl<'a> Tabs<'a> {
     }
 }
 
-impl Render for Tabs<'_> {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for Tabs<'_> {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! {
             nav.tabs aria-label="Sections" {
                 @for (key, label) in self.tabs {
                     a href=(self.page.clone().with("tab", key)) data-in-place
                         aria-current=[(*key == self.selected).then_some("page")] { (label) }
                 }
             }
-        }
+        });
     }
 }

@@ -2,12 +2,12 @@
 
 use std::fmt::Display;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use crate::request::{CSRF_FIELD, FORM_FIELD, Request};
 
 /// A form that sends its fields to an action, with the CSRF token. It acts once, also after a double click.
-pub(crate) fn post(request: &Request, action: &'static str, fields: Markup) -> Markup {
+pub(crate) fn post(request: &Request, action: &'static str, fields: Html) -> Html {
     html! {
         form method="post" action=(action) {
             (hidden(CSRF_FIELD, request.csrf_token()))
@@ -17,24 +17,24 @@ pub(crate) fn post(request: &Request, action: &'static str, fields: Markup) -> M
     }
 }
 
-pub(crate) fn hidden(name: &str, value: impl Display) -> Markup {
+pub(crate) fn hidden(name: &str, value: impl Display) -> Html {
     html! { input type="hidden" name=(name) value=(value); }
 }
 
 /// A control with its label and a hint, which may be empty. Put several into a `div.fields`.
-pub(crate) fn field(label: &str, hint: &str, control: Markup) -> Markup {
+pub(crate) fn field(label: &str, hint: &str, control: Html) -> Html {
     html! { label.field { span { (label) } (control) @if !hint.is_empty() { small { (hint) } } } }
 }
 
 /// A one-line text control.
-pub(crate) fn input(name: &str, value: &str, placeholder: &str) -> Markup {
+pub(crate) fn input(name: &str, value: &str, placeholder: &str) -> Html {
     html! {
         input type="text" name=(name) value=(value) placeholder=(placeholder) autocomplete="off" spellcheck="false";
     }
 }
 
 /// A choice among values with their labels.
-pub(crate) fn select<'a>(name: &str, selected: &str, options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Markup {
+pub(crate) fn select<'a>(name: &str, selected: &str, options: impl IntoIterator<Item = (&'a str, &'a str)>) -> Html {
     html! {
         select name=(name) {
             @for (value, label) in options { option value=(value) selected[value == selected] { (label) } }
@@ -43,6 +43,6 @@ pub(crate) fn select<'a>(name: &str, selected: &str, options: impl IntoIterator<
 }
 
 /// The main button of a form.
-pub(crate) fn submit(label: impl Render) -> Markup {
+pub(crate) fn submit(label: impl ToHtml) -> Html {
     html! { button.button.primary type="submit" { (label) } }
 }

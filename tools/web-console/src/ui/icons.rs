@@ -1,6 +1,6 @@
 //! Line icons on a grid of 24 by 24.
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 /// An inline SVG icon in the color of its text. Screen readers skip it.
 #[derive(Clone, Copy, Debug)]
@@ -31,8 +31,8 @@ impl Icon {
     pub(crate) const LOG_OUT: Icon = Icon("M10 4H4v16h6M15 8l4 4-4 4M19 12H9");
 }
 
-impl Render for Icon {
-    fn render(&self) -> Markup {
-        html! { svg.icon viewBox="0 0 24 24" aria-hidden="true" { path d=(self.0) {} } }
+impl ToHtml for Icon {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! { svg.icon viewBox="0 0 24 24" aria-hidden="true" { path d=(self.0) {} } });
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{DOCTYPE, Markup, Render, html};
+use maud::{DOCTYPE, Html, ToHtml, html};
 
 use super::{Icon, Url, form, format};
 use crate::assets;
@@ -15,16 +15,16 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// The content of a page.
 pub(crate) struct Page {
     title: String,
-    body: Markup,
+    body: Html,
     parents: Vec<(String, Url)>,
-    badges: Markup,
-    subtitle: Option<Markup>,
-    actions: Markup,
+    badges: Html,
+    subtitle: Option<Html>,
+    actions: Html,
     refresh: Option<Duration>,
 }
 
 impl Page {
-    pub(crate) fn new(title: impl Into<String>, body: Markup) -> Page {
+    pub(crate) fn new(title: impl Into<String>, body: Html) -> Page {
         let (badges, actions) = Default::default();
         Page { title: title.into(), body, parents: Vec::new(), badges, subtitle: None, actions, refresh: None }
     }
@@ -36,16 +36,16 @@ impl Page {
     }
 
     /// Sets what stands beside the title.
-    pub(crate) fn badges(self, badges: Markup) -> Page {
+    pub(crate) fn badges(self, badges: Html) -> Page {
         Page { badges, ..self }
     }
 
-    pub(crate) fn subtitle(self, subtitle: impl Render) -> Page {
-        Page { subtitle: Some(subtitle.render()), ..self }
+    pub(crate) fn subtitle(self, subtitle: impl ToHtml) -> Page {
+        Page { subtitle: Some(subtitle.to_html()), ..self }
     }
 
     /// Sets the buttons at the right of the title.
-    pub(crate) fn actions(self, actions: Markup) -> Page {
+    pub(crate) fn actions(self, actions: Html) -> Page {
         Page { actions, ..self }
     }
 
@@ -58,7 +58,7 @@ impl Page {
         Page { refresh: Some(interval), ..self }
     }
 
-    pub(crate) fn render(self, request: &Request) -> Markup {
+    pub(crate) fn render(self, request: &Request) -> Html {
         let body = html! {
             a.skip href="#main" { "Skip to content" }
             (side_bar(request))
@@ -87,7 +87,7 @@ impl Page {
 }
 
 /// A page without navigation, for visitors who are not logged in.
-pub(crate) fn plain_page(title: &str, body: Markup) -> Markup {
+pub(crate) fn plain_page(title: &str, body: Html) -> Html {
     document(
         title,
         "plain",
@@ -95,7 +95,7 @@ pub(crate) fn plain_page(title: &str, body: Markup) -> Markup {
     )
 }
 
-fn document(title: &str, class: &str, body: Markup) -> Markup {
+fn document(title: &str, class: &str, body: Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -113,11 +113,11 @@ fn document(title: &str, class: &str, body: Markup) -> Markup {
     }
 }
 
-fn brand() -> Markup {
+fn brand() -> Html {
     html! { img src=(assets::LOGO.url()) alt="" width="28" height="28"; span { "Ferro" b { "MQ" } } }
 }
 
-fn side_bar(request: &Request) -> Markup {
+fn side_bar(request: &Request) -> Html {
     let clusters = Vec::from_iter(request.cluster_names()).join(", ");
     html! {
         aside.side-bar {

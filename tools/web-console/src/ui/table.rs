@@ -4,7 +4,7 @@
 
 use std::cmp::Ordering;
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::{Icon, empty, format};
 use crate::request::Request;
@@ -17,20 +17,20 @@ type Text<'a, T> = Box<dyn Fn(&T) -> &str + 'a>;
 /// A column of a [`Table`].
 pub(crate) struct Column<'a, T> {
     title: &'static str,
-    cell: Box<dyn Fn(&T) -> Markup + 'a>,
+    cell: Box<dyn Fn(&T) -> Html + 'a>,
     compare: Option<Compare<'a, T>>,
     is_number: bool,
     is_optional: bool,
 }
 
 impl<'a, T> Column<'a, T> {
-    pub(crate) fn text<R: Render>(title: &'static str, cell: impl Fn(&T) -> R + 'a) -> Self {
-        let cell = Box::new(move |row: &T| cell(row).render());
+    pub(crate) fn text<R: ToHtml>(title: &'static str, cell: impl Fn(&T) -> R + 'a) -> Self {
+        let cell = Box::new(move |row: &T| cell(row).to_html());
         Column { title, cell, compare: None, is_number: false, is_optional: false }
     }
 
     /// A column that is aligned to the right, and sorted with the largest value first.
-    pub(crate) fn number<R: Render>(title: &'static str, cell: impl Fn(&T) -> R + 'a) -> Self {
+    pub(crate) fn number<R: ToHtml>(title: &'static str, cell: impl Fn(&T) -> R + 'a) -> Self {
         Column { is_number: true, ..Column::text(title, cell) }
     }
 
@@ -65,8 +65,8 @@ pub(crate) struct Table<'a, T> {
     prefix: &'static str,
     search: Option<(&'static str, Text<'a, T>)>,
     sorted_by: Option<&'static str>,
-    tools: Option<Markup>,
-    empty: Option<Markup>,
+    tools: Option<Html>,
+    empty: Option<Html>,
 }
 
 impl<'a, T> Table<'a, T> {
@@ -99,18 +99,18 @@ impl<'a, T> Table<'a, T> {
     }
 
     /// Puts links or buttons beside the search box.
-    pub(crate) fn tools(mut self, tools: Markup) -> Self {
+    pub(crate) fn tools(mut self, tools: Html) -> Self {
         self.tools = Some(tools);
         self
     }
 
     /// Sets what is shown in place of a table without rows.
-    pub(crate) fn empty(mut self, empty: Markup) -> Self {
+    pub(crate) fn empty(mut self, empty: Html) -> Self {
         self.empty = Some(empty);
         self
     }
 
-    pub(crate) fn render(mut self, request: &Request) -> Markup {
+    pub(crate) fn render(mut self, request: &Request) -> Html {
         let [search_name, sort_name, page_name] = ["q", "sort", "page"].map(|name| format!("{}{name}", self.prefix));
         let (needle, has_rows) = (request.get(&search_name).unwrap_or_default(), !self.rows.is_empty());
         if let Some((_, text)) = self.search.as_ref().filter(|_| !needle.is_empty()) {

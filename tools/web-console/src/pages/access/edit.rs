@@ -2,7 +2,7 @@
 
 use admin::access::{Acl, Operation, Password, Permissions, PolicyEntry, User, check_resource};
 use admin::{Broker, CommandLine, PerBroker};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{Rule, RuleRow, Shared, or_failures, rule_table, url};
 use crate::action::{self, Done, Preview};
@@ -11,7 +11,7 @@ use crate::request::Request;
 use crate::response::Failure;
 use crate::ui::{self, Tone, Url, form};
 
-pub(super) fn user_form(request: &Request, cluster: &Cluster) -> Markup {
+pub(super) fn user_form(request: &Request, cluster: &Cluster) -> Html {
     let password = html! { input type="password" name="password" autocomplete="new-password" required; };
     let fields = html! {
         (form::hidden("cluster", &cluster.name))
@@ -33,7 +33,7 @@ pub(super) fn user_form(request: &Request, cluster: &Cluster) -> Markup {
     ui::card("Create a user", form::post(request, "/access/create-user", fields))
 }
 
-pub(super) fn rule_form(request: &Request, cluster: &Cluster) -> Markup {
+pub(super) fn rule_form(request: &Request, cluster: &Cluster) -> Html {
     let fields = html! {
         (form::hidden("cluster", &cluster.name))
         div.fields {
@@ -57,7 +57,7 @@ pub(super) fn delete_button(
     action: &'static str,
     cluster: &Cluster,
     fields: &[(&str, &str)],
-) -> Markup {
+) -> Html {
     let what: Vec<_> = fields.iter().map(|(_, value)| *value).collect();
     let fields = html! {
         (form::hidden("cluster", &cluster.name))
@@ -109,7 +109,7 @@ pub(super) async fn preview_delete_user(request: &Request) -> Result<Preview, Fa
 }
 
 /// Warns if servers log in as the user, or may do so.
-async fn warn_of_servers(request: &Request, cluster: &Cluster, name: &str) -> Markup {
+async fn warn_of_servers(request: &Request, cluster: &Cluster, name: &str) -> Html {
     let admin = request.admin();
     let ask = |broker: Broker| async move { admin.is_broker_user(&broker.address, name).await };
     let responses = admin.each(cluster.masters.clone(), ask).await;
@@ -218,7 +218,7 @@ fn rules_for<'a>(acls: &'a PerBroker<Acl>, resource: Option<&str>) -> Vec<RuleRo
     rows
 }
 
-fn current_rules(request: &Request, acls: &PerBroker<Acl>, resource: Option<&str>) -> Markup {
+fn current_rules(request: &Request, acls: &PerBroker<Acl>, resource: Option<&str>) -> Html {
     let table = rule_table(rules_for(acls, resource)).empty(html! { div.empty { "No rules" } });
     or_failures("Rules", acls, || table.render(request))
 }

@@ -1,17 +1,17 @@
 //! The controllers, as the brokers report them. The console itself connects to no controller.
 
 use admin::snapshot::Snapshot;
-use maud::Markup;
+use maud::Html;
 use remoting::body::controllers::{ControllerReport, ControllerState};
 
 use crate::request::Request;
 use crate::ui::{self, Column, Table, Tone};
 
 /// Returns nothing for a cluster without controllers.
-pub(super) fn card(request: &Request, snapshot: &Snapshot) -> Markup {
+pub(super) fn card(request: &Request, snapshot: &Snapshot) -> Html {
     let controllers = snapshot.controllers();
     if controllers.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
     let state = |controller: &ControllerReport| match controller.state {
         ControllerState::Leader => ui::badge(Tone::Good, "Leader"),

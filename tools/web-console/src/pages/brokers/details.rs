@@ -4,7 +4,7 @@ use admin::configuration::Server;
 use admin::diagnosis::{Cause, Subject};
 use admin::history::Series;
 use admin::snapshot::BrokerState;
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::body::diagnostics::KeyReport;
 use remoting::body::epochs::EpochRange;
 use remoting::body::ha::HaConnectionInfo;
@@ -70,7 +70,7 @@ pub(super) async fn broker(request: &Request) -> Result<Response, Failure> {
 }
 
 /// The keys that are not at their defaults, or all keys of a Java broker, which does not tell.
-async fn keys(request: &Request, address: &str) -> Result<Markup, admin::Error> {
+async fn keys(request: &Request, address: &str) -> Result<Html, admin::Error> {
     let (keys, note) = match request.admin().config_report(address).await? {
         Some(keys) => (keys, "Keys that differ from their defaults"),
         None => {
@@ -101,7 +101,7 @@ async fn keys(request: &Request, address: &str) -> Result<Markup, admin::Error> 
         .render(request))
 }
 
-fn replication(request: &Request, broker: &BrokerState, epochs: &[EpochRange]) -> Markup {
+fn replication(request: &Request, broker: &BrokerState, epochs: &[EpochRange]) -> Html {
     type Slave<'a> = &'a HaConnectionInfo;
     let Some(status) = &broker.replication else {
         return ui::unavailable("Replication", "The broker has not reported it.");
@@ -134,7 +134,7 @@ fn replication(request: &Request, broker: &BrokerState, epochs: &[EpochRange]) -
     }
 }
 
-fn store(broker: &BrokerState) -> Markup {
+fn store(broker: &BrokerState) -> Html {
     let Some(runtime) = &broker.runtime else { return ui::unavailable("Store", "The broker has not reported it.") };
     let bytes = |bytes: Option<u64>| ui::or_unknown(bytes.map(format::bytes));
     let log =

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use admin::audit::Disagreement;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::pages::{findings, groups};
 use crate::request::Request;
@@ -12,7 +12,7 @@ use crate::sampler::Sample;
 use crate::ui::{self, Column, Icon, Page, Table, Tone, Url, format};
 
 /// A link to the page, if there is anything to compare.
-pub(super) fn summary(sample: &Sample) -> Markup {
+pub(super) fn summary(sample: &Sample) -> Html {
     let masters = sample.snapshot.brokers.iter().filter(|broker| broker.is_master()).count();
     let text = match sample.audit.disagreements.len() {
         0 => "The masters agree on all topics, groups, modes, bans, users and ACLs.".to_owned(),

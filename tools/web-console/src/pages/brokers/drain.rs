@@ -4,7 +4,7 @@ use admin::diagnosis::units;
 use admin::drain::{DrainStatus, Pending, State};
 use admin::snapshot::BrokerState;
 use admin::time;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::request::Request;
 use crate::sampler::Sample;
@@ -15,13 +15,13 @@ fn status<'a>(sample: &'a Sample, broker: &BrokerState) -> Option<&'a DrainStatu
 }
 
 /// Nothing unless the broker's replica group is draining.
-pub(super) fn badge(sample: &Sample, broker: &BrokerState) -> Markup {
+pub(super) fn badge(sample: &Sample, broker: &BrokerState) -> Html {
     let label = status(sample, broker).map(|status| if status.is_drained() { "Drained" } else { "Draining" });
     html! { @if let Some(label) = label { " " (ui::badge(Tone::Info, label)) } }
 }
 
 /// What the broker's replica group still holds, if it is draining.
-pub(super) fn progress(request: &Request, sample: &Sample, broker: &BrokerState) -> Markup {
+pub(super) fn progress(request: &Request, sample: &Sample, broker: &BrokerState) -> Html {
     let Some(status) = status(sample, broker) else { return html! {} };
     let now = sample.snapshot.timestamp;
     let age = format::duration(time::between(status.draining_since.unwrap_or(now), now));

@@ -2,7 +2,7 @@
 
 use admin::access::Operation;
 use admin::snapshot::BrokerState;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::action::Done;
 use crate::request::Request;
@@ -10,7 +10,7 @@ use crate::response::Failure;
 use crate::ui::{self, Tone, Url, form};
 
 /// Offers the action for a broker that no name server lists.
-pub(super) async fn offer(request: &Request, broker: &BrokerState) -> Markup {
+pub(super) async fn offer(request: &Request, broker: &BrokerState) -> Html {
     if broker.missing_since.is_none() || !request.may(Operation::ChangeBroker).await {
         return html! {};
     }

@@ -4,7 +4,7 @@ use admin::access::Operation;
 use admin::messages::{Cursor, Message, Order, Search};
 use admin::redrive::{DEFAULT_RATE, DeadLetters, LetterPage, PendingCount};
 use admin::snapshot::Count;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{age_or_none, filter, group_url, is_group_deleted, pending_sum, replay};
 use crate::pages::messages::list;
@@ -89,7 +89,7 @@ fn filter_parameters(request: &Request) -> impl Iterator<Item = (&str, &str)> {
     FILTER_PARAMETERS.into_iter().filter_map(|name| Some((name, request.get(name)?)))
 }
 
-fn figures(letters: &DeadLetters, pending: PendingCount, rest: Count) -> Markup {
+fn figures(letters: &DeadLetters, pending: PendingCount, rest: Count) -> Html {
     let tone = if pending.upper_bound() > 0 { Tone::Warning } else { Tone::Neutral };
     let time = |label, time: Option<i64>| {
         let age = ui::or_unknown(rest.exact().map(|_| age_or_none(time)));
@@ -105,7 +105,7 @@ fn figures(letters: &DeadLetters, pending: PendingCount, rest: Count) -> Markup 
     }
 }
 
-fn filters(request: &Request, group: &str) -> Markup {
+fn filters(request: &Request, group: &str) -> Html {
     let tabs = [("pending", "Pending, oldest first"), ("all", "All, newest first")];
     let age = request.get("age").unwrap_or_default();
     html! {
@@ -128,7 +128,7 @@ fn filters(request: &Request, group: &str) -> Markup {
 }
 
 /// Adds the usual columns to a table, and the link to the next page.
-fn results<'a>(request: &Request, found: &'a LetterPage, table: Table<'a, &'a Message>) -> Markup {
+fn results<'a>(request: &Request, found: &'a LetterPage, table: Table<'a, &'a Message>) -> Html {
     let LetterPage { page, redriven } = found;
     let origin = |message: &&Message| match message.original_topic() {
         Some(topic) => ui::link(Url::topic(&topic), &list::excerpt(&topic)),
@@ -162,7 +162,7 @@ fn results<'a>(request: &Request, found: &'a LetterPage, table: Table<'a, &'a Me
     }
 }
 
-fn form(request: &Request, group: &str, found: &LetterPage) -> Markup {
+fn form(request: &Request, group: &str, found: &LetterPage) -> Html {
     let checkbox = |message: &&Message| {
         html! {
             input type="checkbox" name="id" value=(message.offset_id()) aria-label={

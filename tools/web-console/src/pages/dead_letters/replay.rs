@@ -11,7 +11,7 @@ use admin::redrive::{
     DEFAULT_RATE, LetterFilter, MAX_CHECKED_LETTERS, Outcome, PendingCount, Redrive, Redriven, RetryMode, Selection,
 };
 use admin::topics::dead_letter_topic;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::jobs::Job;
 use super::{filter, group_url, is_group_deleted};
@@ -22,9 +22,9 @@ use crate::response::{Failure, Response};
 use crate::ui::{self, Column, Page, Table, Tone, Url, form, format};
 
 /// The button that replays one dead letter, if that is possible.
-pub(in crate::pages) async fn button(request: &Request, group: &str, letter: &Message) -> Markup {
+pub(in crate::pages) async fn button(request: &Request, group: &str, letter: &Message) -> Html {
     if !request.may(Operation::Redrive(group)).await || is_group_deleted(request, group).await {
-        return Markup::default();
+        return Html::default();
     }
     let fields =
         html! { (form::hidden("group", group)) (form::hidden("id", letter.offset_id())) (form::submit("Redrive…")) };
@@ -162,11 +162,11 @@ pub(super) async fn progress(request: &Request) -> Result<Response, Failure> {
 }
 
 /// The user's replays, for all groups or one.
-pub(super) fn recent(request: &Request, group: Option<&str>) -> Markup {
+pub(super) fn recent(request: &Request, group: Option<&str>) -> Html {
     let mut jobs = request.app().replays.of(request.user());
     jobs.retain(|job| group.is_none_or(|group| group == job.group));
     if jobs.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
     let table = Table::new(jobs)
         .prefix("replays-")
@@ -221,7 +221,7 @@ fn job_url(job: &Job) -> Url {
     Url::new("/dead-letters/job").with("id", &job.id)
 }
 
-fn status(job: &Job) -> Markup {
+fn status(job: &Job) -> Html {
     let (is_running, state) = (job.is_running(), job.state.lock());
     let progress = &state.progress;
     let (tone, text) = match () {

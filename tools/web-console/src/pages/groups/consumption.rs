@@ -3,7 +3,7 @@
 use admin::Broker;
 use admin::access::Operation;
 use admin::metadata::{Kind, Record};
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::attributes::{
     BROADCAST, CONSUME_INFLIGHT, CONSUME_MODE, CONSUME_RATE, SHARED, consume_rate, has_shared_queues, is_broadcast,
     max_in_flight,
@@ -124,7 +124,7 @@ const FIELDS: &[Field] = &[
 ];
 
 /// Returns the settings on each master, and the form that edits them.
-pub(super) async fn tab(request: &Request, group: &str) -> Result<Markup, Failure> {
+pub(super) async fn tab(request: &Request, group: &str) -> Result<Html, Failure> {
     let admin = request.admin();
     let read = |broker: Broker| async move { admin.group_config(&broker.address, group).await };
     let configs = admin.each(expected_masters(request).await?, read).await;

@@ -7,7 +7,7 @@ use admin::clients::Stack;
 use admin::diagnosis::{BlockingMessage, Cause, Finding, Subject};
 use admin::history::Series;
 use admin::snapshot::{Count, GroupDetails, GroupState, Mode, QueueDetails};
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::body::diagnostics::MemberReport;
 
 use super::{consumption, dead_letters, incomplete, lag_time, queue_reset, rate, reset, skip, status, unreported};
@@ -76,7 +76,7 @@ pub(super) fn find<'a>(sample: &'a Sample, name: &str) -> Result<&'a GroupState,
     })
 }
 
-fn subtitle(group: &GroupState) -> Markup {
+fn subtitle(group: &GroupState) -> Html {
     const MAX_TOPICS: usize = 5;
     let topics: Vec<_> = group.topics.iter().filter(|topic| !topic.is_retry()).collect();
     html! {
@@ -91,7 +91,7 @@ fn subtitle(group: &GroupState) -> Markup {
 }
 
 /// Links to the oldest message of each stuck queue, and to its skip if the finding advises that.
-fn blocking_messages(group: &str, blocking: &[BlockingMessage], permissions: &Permissions) -> Markup {
+fn blocking_messages(group: &str, blocking: &[BlockingMessage], permissions: &Permissions) -> Html {
     html! {
         @for BlockingMessage { topic, broker, queue_id, offset, skip } in blocking {
             div.blocking {
@@ -105,7 +105,7 @@ fn blocking_messages(group: &str, blocking: &[BlockingMessage], permissions: &Pe
     }
 }
 
-fn tiles(sample: &Sample, group: &GroupState, findings: &[&Finding]) -> Markup {
+fn tiles(sample: &Sample, group: &GroupState, findings: &[&Finding]) -> Html {
     let is_stuck = findings.iter().any(|it| it.cause == Cause::StuckQueue && !it.blocking_messages.is_empty());
     let (catch_up, why) = match (group.lag, group.catch_up_time, group.input_rate.and(group.output_rate)) {
         (Count::Exact(0), ..) => (ui::none(), "no messages wait"),
@@ -128,7 +128,7 @@ fn tiles(sample: &Sample, group: &GroupState, findings: &[&Finding]) -> Markup {
     }
 }
 
-fn queues(request: &Request, group: &str, details: &GroupDetails, permissions: &Permissions) -> Markup {
+fn queues(request: &Request, group: &str, details: &GroupDetails, permissions: &Permissions) -> Html {
     type Row<'a> = &'a QueueDetails;
     let largest = details.queues.iter().map(|queue| queue.state.lag).max().unwrap_or_default().max(1);
     let name = |queue: &Row| {
@@ -168,7 +168,7 @@ fn queues(request: &Request, group: &str, details: &GroupDetails, permissions: &
 }
 
 /// The age of a queue's oldest unconsumed message, as a link to it.
-fn oldest(queue: &QueueDetails) -> Markup {
+fn oldest(queue: &QueueDetails) -> Html {
     let state = &queue.state;
     let age = ui::or_unknown(state.lag_time.map(format::duration));
     match state.oldest_offset.filter(|_| state.queue_id >= 0) {
@@ -182,7 +182,7 @@ fn oldest(queue: &QueueDetails) -> Markup {
     }
 }
 
-fn members(request: &Request, group: &GroupState) -> Markup {
+fn members(request: &Request, group: &GroupState) -> Html {
     type Row<'a> = &'a MemberReport;
     let Some(members) = &group.members else { return ui::unavailable("Members", "No broker has reported them.") };
     let client = |member: &Row| match member.grpc {

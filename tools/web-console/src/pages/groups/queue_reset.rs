@@ -4,7 +4,7 @@ use admin::access::Operation;
 use admin::offsets::{Position, QueueOffset, Reset};
 use admin::snapshot::QueueDetails;
 use admin::topics::Queue;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::reset;
 use crate::action::Preview;
@@ -22,14 +22,14 @@ const POSITIONS: [(&str, &str); 4] = [
 ];
 
 /// Returns the link to the form for a queue.
-pub(super) fn link(group: &str, queue: &QueueDetails) -> Markup {
+pub(super) fn link(group: &str, queue: &QueueDetails) -> Html {
     let state = &queue.state;
     let url = Url::group(group).with("tab", "reset").with("topic", &queue.topic).with("broker", &state.broker);
     let url = url.with("queue", state.queue_id).with("offset", state.consumer_offset);
     html! { a.button.small href={ (url) "#" (FORM_ID) } { "Reset…" } }
 }
 
-pub(super) async fn form(request: &Request, group: &str) -> Result<Markup, Failure> {
+pub(super) async fn form(request: &Request, group: &str) -> Result<Html, Failure> {
     let Queue { topic, broker, queue_id } = read_queue(request)?;
     let is_allowed = request.may(Operation::Reset { group, topic: &topic }).await;
     let offset = html! { input type="number" name="offset" placeholder=(request.text("offset")) min="0"; };

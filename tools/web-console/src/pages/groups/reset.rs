@@ -10,7 +10,7 @@ use admin::offsets::{Position, Reset, ResetPlan};
 use admin::snapshot::{GroupState, GroupTopic};
 use admin::{Broker, Error, Partial, time};
 use futures_util::{StreamExt, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::details;
 use crate::action::{self, Done, Preview};
@@ -33,7 +33,7 @@ const MAX_CONCURRENT_TOPICS: usize = 8;
 /// The plans of a reset, one for each topic.
 type Plans = Partial<Vec<ResetPlan>>;
 
-pub(super) async fn form(request: &Request, group: &GroupState) -> Markup {
+pub(super) async fn form(request: &Request, group: &GroupState) -> Html {
     let operations =
         Vec::from_iter(group.topics.iter().map(|it| Operation::Reset { group: &group.name, topic: &it.name }));
     let permissions = request.permissions(&operations).await;
@@ -63,7 +63,7 @@ pub(super) async fn form(request: &Request, group: &GroupState) -> Markup {
 }
 
 /// Stands for the form of a user who may not reset the group.
-pub(super) fn not_allowed() -> Markup {
+pub(super) fn not_allowed() -> Html {
     ui::empty(Icon::ACCESS, "No permission", "A reset needs the permission Update on the group and on the topic.")
 }
 
@@ -161,7 +161,7 @@ pub(super) async fn apply(request: &Request) -> Result<Done, Failure> {
 }
 
 /// Returns the summary for the brokers that have succeeded, and the buttons that complete and undo the reset.
-fn result(request: &Request, group: &str, applied: &Plans) -> Markup {
+fn result(request: &Request, group: &str, applied: &Plans) -> Html {
     let failed = Vec::from_iter(applied.brokers.failures().map(|(broker, _)| &broker.name));
     let mut succeeded = applied.value.clone();
     succeeded.iter_mut().for_each(|plan| plan.queues.retain(|row| !failed.contains(&&row.queue.broker)));

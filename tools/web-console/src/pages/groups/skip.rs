@@ -4,7 +4,7 @@ use admin::diagnosis::skip_objection;
 use admin::messages::Message;
 use admin::offsets::{MessageSelection, MessageSkip};
 use admin::snapshot::Receipt;
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::body::skip::{SkipOutcome, SkippedMessage};
 
 use crate::action::{Done, Preview};
@@ -14,7 +14,7 @@ use crate::response::{Failure, Response};
 use crate::ui::{self, Tone, Url, format};
 
 /// Returns the link to the preview of a skip that names its queue and offset.
-pub(super) fn link(skip: &MessageSkip) -> Markup {
+pub(super) fn link(skip: &MessageSkip) -> Html {
     let MessageSelection::InQueue { broker, queue_id, offset: Some(offset) } = &skip.message else { return html! {} };
     let url = Url::new("/group/skip").with("name", &skip.group).with("topic", &skip.topic).with("broker", broker);
     html! { a.button.small href=(url.with("queue", queue_id).with("offset", offset)) { "Skip message…" } }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use admin::text::escape_for_terminal;
 use encoding_rs::GBK;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::IgnoredAny;
 
 use crate::ui::format;
@@ -21,7 +21,7 @@ pub(super) fn views(body: &[u8]) -> &'static [(&'static str, &'static str)] {
 }
 
 /// Renders a body in one of its [`views`].
-pub(super) fn render(body: &[u8], view: &str) -> Markup {
+pub(super) fn render(body: &[u8], view: &str) -> Html {
     let shown = &body[..body.len().min(if view == "hex" { MAX_HEX_BYTES } else { MAX_TEXT_BYTES })];
     let content = match view {
         "json" => json(&String::from_utf8_lossy(shown)),
@@ -67,7 +67,7 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Indents and colors valid JSON. It works on tokens, because parsing would round numbers and drop repeated keys.
-fn json(text: &str) -> Markup {
+fn json(text: &str) -> Html {
     let line_break = |depth: usize| format!("\n{}", "  ".repeat(depth.min(MAX_INDENT)));
     let (mut tokens, mut depth) = (tokens(text).peekable(), 0_usize);
     let mut output = String::new();
@@ -88,9 +88,9 @@ fn json(text: &str) -> Markup {
             _ if token.starts_with('"') => html! { span.json-string { (json_string(token)) } },
             _ => html! { span.json-literal { (token) } },
         };
-        output.push_str(&piece.0);
+        output.push_str(&piece.into_string());
     }
-    maud::PreEscaped(output)
+    Html::from_already_escaped(output)
 }
 
 /// Replaces the Unicode escapes of printable characters in a string token.
@@ -143,9 +143,13 @@ const MAX_INDENT: usize = 16;
 mod tests {
     use super::*;
 
-    fn without_tags(markup: &Markup) -> String {
-        let text: String =
-            markup.0.split('<').map(|part| part.split_once('>').map_or(part, |(_, text)| text)).collect();
+    fn without_tags(markup: &Html) -> String {
+        let text: String = markup
+            .clone()
+            .into_string()
+            .split('<')
+            .map(|part| part.split_once('>').map_or(part, |(_, text)| text))
+            .collect();
         text.replace("&quot;", "\"").replace("&lt;", "<").replace("&gt;", ">")
     }
 
@@ -170,7 +174,7 @@ mod tests {
         let nested = ["[".repeat(MAX_JSON_BYTES / 2), "]".repeat(MAX_JSON_BYTES / 2)].concat();
         for body in [nested.into_bytes(), vec![0xff; 4 << 20], vec![0x1b; 4 << 20]] {
             for (view, _) in views(&body) {
-                assert!(render(&body, view).0.len() < 3 << 20, "{view}");
+                assert!(render(&body, view).into_string().len() < 3 << 20, "{view}");
             }
         }
     }

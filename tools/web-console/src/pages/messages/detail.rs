@@ -9,7 +9,7 @@ use admin::text::one_line;
 use admin::topics::{DEAD_LETTER_PREFIX, is_group_topic};
 use admin::trace::TRACE_TOPIC;
 use admin::{CommandLine, Error, time};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{body, id_url, list, pending, permalink, search_url, timeline};
 use crate::action::{Done, Preview};
@@ -122,7 +122,7 @@ async fn load(request: &Request) -> Result<Message, Failure> {
     Ok(admin.message_by_id(request.get("topic"), request.required("id")?, None).await?)
 }
 
-fn summary(topic: &str, message: &Message) -> Markup {
+fn summary(topic: &str, message: &Message) -> Html {
     let text = |text: Option<&str>| text.map_or_else(ui::none, |text| html! { span.name { (list::excerpt(text)) } });
     let size = format::bytes(message.stored_body().len() as u64);
     // The queue and the offset of a pending message belong to an internal topic.
@@ -154,7 +154,7 @@ fn summary(topic: &str, message: &Message) -> Markup {
     ui::facts(facts)
 }
 
-fn body_card(request: &Request, message: &Message) -> Markup {
+fn body_card(request: &Request, message: &Message) -> Html {
     let body = match message.body() {
         Ok(body) => body,
         Err(error) => return ui::unavailable("Body", error),
@@ -165,7 +165,7 @@ fn body_card(request: &Request, message: &Message) -> Markup {
     ui::card_with("Body", tools, body::render(&body, tabs.selected))
 }
 
-fn properties(request: &Request, message: &Message) -> Markup {
+fn properties(request: &Request, message: &Message) -> Html {
     let mut rows: Vec<_> =
         message.properties().map(|(name, value)| [name, value].map(|text| one_line(&text).into_owned())).collect();
     rows.sort_by(|[a, _], [b, _]| a.cmp(b));
@@ -176,7 +176,7 @@ fn properties(request: &Request, message: &Message) -> Markup {
         .render(request)
 }
 
-fn group_states(request: &Request, topic: &str, location: &MessageLocation) -> Markup {
+fn group_states(request: &Request, topic: &str, location: &MessageLocation) -> Html {
     let state = |row: &&GroupLocation| {
         let tone = match row.state {
             GroupState::Consumed => Tone::Good,
@@ -201,7 +201,7 @@ fn group_states(request: &Request, topic: &str, location: &MessageLocation) -> M
 }
 
 /// Shows the committed offsets, for a broker that cannot locate messages.
-fn groups(request: &Request, message: &Message, consumption: Result<Vec<Consumption>, Error>) -> Markup {
+fn groups(request: &Request, message: &Message, consumption: Result<Vec<Consumption>, Error>) -> Html {
     let mut consumption = match consumption {
         Ok(consumption) => consumption,
         Err(error) => return ui::unavailable("Consumer groups", error),

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use admin::Error;
 use admin::messages::{MAX_BODY_SIZE, Message};
 use admin::text::one_line;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::permalink;
 use crate::request::Request;
@@ -74,14 +74,14 @@ pub(in crate::pages) fn body_column<'a>() -> Column<'a, &'a Message> {
 }
 
 /// Says which messages are missing from a list.
-pub(in crate::pages) fn failures(errors: &[Error]) -> Markup {
+pub(in crate::pages) fn failures(errors: &[Error]) -> Html {
     html! {
         @for error in errors { (ui::notice(Tone::Warning, html! { strong { "Messages may be missing: " } (error) })) }
     }
 }
 
 /// Names the brokers that are down and may hold messages of a topic.
-pub(in crate::pages) async fn unsearched_brokers(request: &Request, topic: &str) -> Markup {
+pub(in crate::pages) async fn unsearched_brokers(request: &Request, topic: &str) -> Html {
     failures(&request.admin().unsearched_brokers(topic).await)
 }
 

@@ -2,14 +2,14 @@
 
 use admin::messages::{Index, KeyCursor, KeyPage, Message, MessageLocation, MessageState, Order, Search};
 use admin::{Admin, Error};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{list, next_url, pending};
 use crate::request::Request;
 use crate::response::Failure;
 use crate::ui::{self, Icon, Tone, format};
 
-pub(super) async fn results(request: &Request, search: &Search, term: &str) -> Result<Markup, Failure> {
+pub(super) async fn results(request: &Request, search: &Search, term: &str) -> Result<Html, Failure> {
     let mut lookup = Lookup { request, search, term, cards: Vec::new(), note: None, failures: Vec::new() };
     let topic = Some(search.topic.as_str()).filter(|topic| !topic.is_empty());
     match (topic, request.parse::<KeyCursor>("cursor")?) {
@@ -38,9 +38,9 @@ struct Lookup<'a> {
     request: &'a Request,
     search: &'a Search,
     term: &'a str,
-    cards: Vec<Markup>,
+    cards: Vec<Html>,
     /// Says what the cards may lack.
-    note: Option<Markup>,
+    note: Option<Html>,
     failures: Vec<Error>,
 }
 

@@ -4,7 +4,7 @@ use admin::access::{Operation, Permissions};
 use admin::messages::{MessageLocation, MessageState, PendingKind, PendingQuery, message_details};
 use admin::snapshot::Count;
 use admin::time;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{id_url, list, search_url};
 use crate::action::{Done, Preview};
@@ -21,7 +21,7 @@ pub(in crate::pages) fn url(topic: &str) -> Url {
 }
 
 /// Links to the lists of all pending messages with a key.
-pub(super) fn links_by_key(topic: &str, key: &str) -> Markup {
+pub(super) fn links_by_key(topic: &str, key: &str) -> Html {
     html! {
         @for (position, (tab, label)) in TABS.iter().enumerate() {
             @if position > 0 { ", " }
@@ -89,7 +89,7 @@ pub(super) async fn table_with_actions(
     topic: &str,
     messages: &[MessageLocation],
     empty: &str,
-) -> Markup {
+) -> Html {
     let permissions = request.permissions(&operations(topic)).await;
     table(topic, messages)
         .column(Column::text("", |it: &&MessageLocation| action(request, &permissions, topic, it)))
@@ -102,7 +102,7 @@ pub(super) fn operations(topic: &str) -> [Operation<'_>; 2] {
     [Operation::CancelScheduled(topic), Operation::RecheckTransaction(topic)]
 }
 
-pub(super) fn state(message: &MessageLocation) -> Markup {
+pub(super) fn state(message: &MessageLocation) -> Html {
     let tone = match message.state {
         MessageState::Scheduled | MessageState::OpenTransaction => Tone::Info,
         MessageState::AbandonedTransaction => Tone::Critical,
@@ -111,12 +111,12 @@ pub(super) fn state(message: &MessageLocation) -> Markup {
     badge(tone, message.state.to_string(), &message_details(message))
 }
 
-pub(super) fn badge(tone: Tone, mut state: String, details: &str) -> Markup {
+pub(super) fn badge(tone: Tone, mut state: String, details: &str) -> Html {
     state[..1].make_ascii_uppercase();
     html! { (ui::badge(tone, state)) @if !details.is_empty() { " " span.muted.state-details { (details) } } }
 }
 
-pub(super) fn action(request: &Request, permissions: &Permissions, topic: &str, message: &MessageLocation) -> Markup {
+pub(super) fn action(request: &Request, permissions: &Permissions, topic: &str, message: &MessageLocation) -> Html {
     let [may_cancel, may_recheck] = operations(topic).map(|operation| permissions.allows(operation));
     let (path, label) = match message.state {
         MessageState::Scheduled if may_cancel && message.recall_handle.is_some() => ("/message/cancel", "Discard…"),

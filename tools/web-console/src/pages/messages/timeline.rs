@@ -3,12 +3,12 @@
 use admin::messages::Found;
 use admin::trace::{TraceEvent, TraceKind, lacks_result};
 use admin::{Error, time};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::list;
 use crate::ui::{self, Tone};
 
-pub(super) fn render(trace: Result<Found<TraceEvent>, Error>) -> Markup {
+pub(super) fn render(trace: Result<Found<TraceEvent>, Error>) -> Html {
     let (events, failures) = match trace {
         Ok(Found { items, failures, .. }) => (items, failures),
         Err(Error::NotFound(_)) => Default::default(),
@@ -27,7 +27,7 @@ pub(super) fn render(trace: Result<Found<TraceEvent>, Error>) -> Markup {
     }
 }
 
-fn entry(event: &TraceEvent, events: &[TraceEvent]) -> Markup {
+fn entry(event: &TraceEvent, events: &[TraceEvent]) -> Html {
     let (tone, what) = match (event.kind, event.success) {
         (TraceKind::Sent, true) => (Tone::Good, "Sent"),
         (TraceKind::Sent, false) => (Tone::Critical, "Send failed"),

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 
 use admin::Broker;
 use admin::metadata::Patch;
-use maud::{Markup, html};
+use maud::{Html, html};
 use remoting::attributes::Attributes;
 use serde::Deserialize;
 use serde_json::Value;
@@ -48,7 +48,7 @@ pub(crate) enum Control {
 pub(crate) struct Setting(pub(crate) &'static str, pub(crate) &'static str);
 
 /// Returns the fields that edit a record, with a choice of brokers. `configs` has the record's JSON on each broker.
-pub(crate) fn editor(fields: &[Field], configs: &[(&Broker, Value)]) -> Markup {
+pub(crate) fn editor(fields: &[Field], configs: &[(&Broker, Value)]) -> Html {
     let brokers = configs.iter().map(|(broker, _)| (broker.name.as_str(), broker.name.as_str()));
     let brokers = [("", "All its brokers")].into_iter().chain(brokers);
     let input = |field: &Field| {
@@ -69,7 +69,7 @@ pub(crate) fn editor(fields: &[Field], configs: &[(&Broker, Value)]) -> Markup {
 }
 
 /// Returns the values of the fields, for a user who may not change them.
-pub(crate) fn facts(fields: &[Field], configs: &[(&Broker, Value)]) -> Markup {
+pub(crate) fn facts(fields: &[Field], configs: &[(&Broker, Value)]) -> Html {
     ui::facts(fields.iter().map(|field| {
         let text = common(configs.iter().map(|(_, config)| field.label_of(config)));
         (field.label, html! { @if text == DIFFERS { (field.labels_by_broker(configs)) } @else { (text) } })
@@ -77,7 +77,7 @@ pub(crate) fn facts(fields: &[Field], configs: &[(&Broker, Value)]) -> Markup {
 }
 
 /// Returns the fields for a new record, with the values of `config`.
-pub(crate) fn with_defaults(fields: &[Field], config: &Value) -> Markup {
+pub(crate) fn with_defaults(fields: &[Field], config: &Value) -> Html {
     html! { div.fields { @for field in fields { (field.input(&field.text(config), field.hint)) } } }
 }
 
@@ -154,7 +154,7 @@ impl Field {
         }
     }
 
-    fn input(&self, text: &str, hint: &str) -> Markup {
+    fn input(&self, text: &str, hint: &str) -> Html {
         let choices = self.choices();
         let control = match self.control {
             Control::AttributesExcept(_) => html! { textarea name=(self.name) rows="3" spellcheck="false" { (text) } },

@@ -10,7 +10,7 @@ use admin::topic_move::TopicMove;
 use admin::topic_sizes::TotalSize;
 use admin::topics::{QueueStats, TopicStats};
 use admin::{Error, Partial, time};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::settings;
 use crate::pages::cluster;
@@ -89,7 +89,7 @@ pub(super) async fn page(request: &Request) -> Result<Response, Failure> {
     .into())
 }
 
-fn move_notice(TopicMove { source, target, waiting_groups, .. }: &TopicMove) -> Markup {
+fn move_notice(TopicMove { source, target, waiting_groups, .. }: &TopicMove) -> Html {
     let text = html! {
         "The topic moves from " (source) " to " (target) "."
         @for group in waiting_groups.keys() {
@@ -120,7 +120,7 @@ fn queues_in<'a>(group: &'a GroupState, topic: &'a str) -> impl Iterator<Item = 
     group.queues().filter(move |(other, _)| other.name == topic).map(|(_, queue)| queue)
 }
 
-fn figures(sample: &Sample, topic: &str, stats: &Partial<TopicStats>, oldest: &Result<Option<i64>, Error>) -> Markup {
+fn figures(sample: &Sample, topic: &str, stats: &Partial<TopicStats>, oldest: &Result<Option<i64>, Error>) -> Html {
     let queues = &stats.value.queues;
     // The brokers' own rate is an average over a minute.
     let rate = sample.snapshot.topic(topic).and_then(|topic| topic.input_rate);
@@ -150,14 +150,14 @@ fn figures(sample: &Sample, topic: &str, stats: &Partial<TopicStats>, oldest: &R
     }
 }
 
-fn size_figure(size: Option<&TotalSize>) -> Markup {
+fn size_figure(size: Option<&TotalSize>) -> Html {
     let fullest = size.and_then(TotalSize::describe_quota_usage);
     let growth = size.map(|size| format!("grows by {}", size.describe_growth()));
     let notes = growth.into_iter().chain(fullest.map(|share| format!("{share} of its quota")));
     ui::stat("Size", ui::or_unknown(size.map(TotalSize::describe_bytes)), Vec::from_iter(notes).join(", "))
 }
 
-async fn newest_messages(request: &Request, topic: &str, is_tailing: bool) -> Result<Markup, Failure> {
+async fn newest_messages(request: &Request, topic: &str, is_tailing: bool) -> Result<Html, Failure> {
     let _permit = request.scan_permit()?;
     let page = match request.admin().search(&Search::new(topic, Order::NewestFirst), None).await {
         Ok(page) => page,
@@ -178,7 +178,7 @@ async fn newest_messages(request: &Request, topic: &str, is_tailing: bool) -> Re
     Ok(html! { (list::failures(&page.failures)) (ui::card_with("Newest messages", tools, table)) })
 }
 
-fn queues(request: &Request, sample: &Sample, topic: &str, queues: &[QueueStats]) -> Markup {
+fn queues(request: &Request, sample: &Sample, topic: &str, queues: &[QueueStats]) -> Html {
     let input = chart::Series { label: "Input", tone: Tone::Info, points: sample.series(Series::TopicInput(topic)) };
     let largest = queues.iter().map(retained).max().unwrap_or(0).max(1);
     let share = |queue: &&QueueStats| {
@@ -203,7 +203,7 @@ fn queues(request: &Request, sample: &Sample, topic: &str, queues: &[QueueStats]
     html! { (ui::card("Messages per second", chart::chart(&[input], format::compact_rate))) (table.render(request)) }
 }
 
-fn groups(request: &Request, sample: &Sample, topic: &str) -> Markup {
+fn groups(request: &Request, sample: &Sample, topic: &str) -> Html {
     let age = |group: &&GroupState| {
         let ages: Option<Vec<_>> = queues_in(group, topic).map(|queue| queue.lag_time).collect();
         ages.filter(|_| group.lag.exact().is_some()).map(|ages| ages.into_iter().max().unwrap_or_default())

@@ -4,7 +4,7 @@ use admin::Broker;
 use admin::access::Operation;
 use admin::metadata::{Kind, Record};
 use admin::topics::TopicConfig;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use super::permission;
@@ -47,7 +47,7 @@ pub(super) const FIELDS: &[Field] = &[
 ];
 
 /// The settings on each broker, and the form that edits them.
-pub(super) async fn tab(request: &Request, topic: &str) -> Result<Markup, Failure> {
+pub(super) async fn tab(request: &Request, topic: &str) -> Result<Html, Failure> {
     let admin = request.admin();
     let masters = admin.masters_for_topic_change(topic).await?;
     let configs = admin.each(masters, |broker| async move { admin.topic_config(&broker.address, topic).await }).await;

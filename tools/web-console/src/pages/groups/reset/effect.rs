@@ -1,7 +1,7 @@
 //! Shows what a reset will do, or has done.
 
 use admin::offsets::{QueueReset, ResetPlan};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::ui::{self, Tone, format};
 
@@ -32,12 +32,12 @@ pub(super) fn summary(plans: &[ResetPlan]) -> String {
 }
 
 /// Returns the summary, and a table of the queues.
-pub(super) fn details(plans: &[ResetPlan]) -> Markup {
+pub(super) fn details(plans: &[ResetPlan]) -> Html {
     let is_broadcast = is_broadcast(plans);
     let may_skip = is_broadcast || skipped(plans) > 0 || possibly_skipped(plans) > 0;
     let count = |count: i64| html! { (format::count(count)) };
     let row = |row: &QueueReset| {
-        let if_known = |value: Markup| if row.old_offset.is_some() { value } else { ui::unknown() };
+        let if_known = |value: Html| if row.old_offset.is_some() { value } else { ui::unknown() };
         html! {
             td {
                 @if plans.len() > 1 { span.name { (row.queue.topic) } " · " }
