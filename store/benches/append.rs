@@ -21,7 +21,7 @@ fn appends(c: &mut Criterion) {
         max_body: 4 << 20,
         long_topics: true,
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: false,
         store_host: "127.0.0.1:10911".parse().expect("an address"),
     };
     let born_host: SocketAddr = "127.0.0.1:45678".parse().expect("an address");

@@ -23,8 +23,13 @@ const QUEUES: usize = 8;
 fn log(dir: &std::path::Path) -> CommitLog {
     let log = CommitLog::load(dir.join("commitlog"), 256 << 20).unwrap();
     let host = "127.0.0.1:10911".parse().unwrap();
-    let limits =
-        AppendLimits { max_body: 4 << 20, long_topics: true, crc_property: false, hidden_crc: false, store_host: host };
+    let limits = AppendLimits {
+        max_body: 4 << 20,
+        long_topics: true,
+        crc_property: false,
+        hidden_checksum: false,
+        store_host: host,
+    };
     let queues = QueueTable::empty(&options(dir));
     for i in 0..MESSAGES {
         let queue = queues.get_or_create(&format!("BenchmarkTopic{}", i / 7 % TOPICS), (i % QUEUES) as i32);

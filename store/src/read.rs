@@ -219,12 +219,13 @@ fn is_lost(record: &RecordSlice) -> bool {
     record.is_damaged() && !RecordView::parse(record).is_ok_and(|record| record.body_crc_fits())
 }
 
-/// Appends the bytes of a record to `out`, unless a part of the record is lost.
+/// Appends a record to the body of a response, unless a part of the record is lost.
 #[inline]
 pub fn copy_record(record: &RecordSlice, out: &mut Vec<u8>) {
-    out.extend_from_slice(record);
+    let start = out.len();
+    crate::record::delivery::append(record, out);
     if is_lost(record) {
-        out.truncate(out.len() - record.len());
+        out.truncate(start);
     }
 }
 

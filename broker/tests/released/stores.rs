@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 use sha1::{Digest, Sha1};
 use store::clock;
 use store::ctl::{self, Restore, VerifyBackup};
-use store::record::RecordView;
 use tempfile::TempDir;
 use test_cluster::requests::{request, with_json};
 use test_support::{LIMIT, eventually, until};
@@ -459,7 +458,7 @@ fn messages(response: &Command) -> Vec<Message> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let (mut messages, mut rest) = (Vec::new(), &response.body[..]);
     while !rest.is_empty() {
-        let view = RecordView::parse(rest).unwrap();
+        let view = test_cluster::responses::delivered_record(rest).unwrap();
         messages.push(Message {
             body: body_name(view.body()),
             offset: view.queue_offset(),

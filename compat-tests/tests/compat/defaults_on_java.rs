@@ -57,9 +57,32 @@ async fn roll_back_and_return() {
 
 #[test]
 #[ignore = "slow"]
-fn java_takes_over_a_waiting_transaction_and_copies_no_hidden_crc() {
+fn java_takes_over_a_waiting_transaction_and_copies_no_hidden_checksum() {
     let _permits = java_servers(1);
     block_on(roll_back_and_return());
+}
+
+/// The kill makes the other server check each record in its recovery.
+#[test]
+#[ignore = "slow"]
+fn java_and_the_last_release_recover_a_store_with_hidden_checksums() {
+    let _permits = java_servers(1);
+    block_on(async {
+        let mut cluster = Cluster::builder().start().await;
+        cluster.create_topic(requests::create_topic("T", 1), [0]).await;
+        let mut sent = Vec::new();
+        for next in [Java("5.5.0"), FerroMq, Release(LAST_RELEASE), FerroMq] {
+            let body = format!("before {next:?}");
+            cluster.client(0).send("T", 0, "amount=1000", &body).await;
+            sent.push(body);
+            cluster.broker(0).kill();
+            cluster.broker(0).set_implementation(next);
+            cluster.broker(0).start().await;
+            let stored = records(&cluster.client(0).ok(requests::pull("G", "T", 0, 0, "*")).await.body);
+            assert_eq!(Vec::from_iter(stored.iter().map(|record| record.body.clone())), sent, "{next:?}");
+            assert!(stored.iter().all(|record| record.property("amount") == Some("1000")), "{next:?}");
+        }
+    });
 }
 
 /// No server states `haAddresses`, so only the replica's signed requests admit it.
@@ -90,10 +113,10 @@ fn java_and_the_last_release_replicate_with_authentication_in_both_directions() 
     }
 }
 
-/// The last release stores the retry of a record with a hidden CRC, and this one reads it.
+/// The last release stores the retry of a record with a hidden checksum, and this one reads it.
 #[test]
 #[ignore = "slow"]
-fn a_replica_of_the_last_release_follows_takes_over_and_copies_no_hidden_crc() {
+fn a_replica_of_the_last_release_follows_takes_over_and_copies_no_hidden_checksum() {
     block_on(async {
         let builder = Cluster::builder().replicas(2).controllers(1).authentication().key("messageDelayLevel", "1s");
         let mut cluster = builder.implementation_of(Program::Broker, 1, Release(LAST_RELEASE)).start().await;

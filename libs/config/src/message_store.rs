@@ -307,9 +307,9 @@ pub struct MessageStoreConfig => crate::safe_defaults::derive_for_store {
     "enableRunningFlagsInFlush" enable_running_flags_in_flush: bool = false, inert,
         "Reject messages after a failed flush.", important;
     "enabledAppendPropCRC" enabled_append_prop_crc: bool = false, static,
-        "Add a checksum over the whole record to its properties. Unless this key is stated, each record has one that clients do not show.";
+        "Add a checksum over the whole record to its properties. Unless this key is stated, each record has one that no response contains.";
     "forceVerifyPropCRC" force_verify_prop_crc: bool = false, static,
-        "During recovery, treat a record without that checksum as corrupt.";
+        "During recovery, also verify the checksum of the properties. A record that was stored without one stays.";
     "travelCqFileNumWhenGetMessage" travel_cq_file_num_when_get_message: i32 = 1, dynamic,
         "Maximum consume queue files that one filtered pull reads.";
     "correctLogicMinOffsetSleepInterval" correct_logic_min_offset_sleep_interval: i32 = 1, inert,

@@ -18,7 +18,7 @@ use crate::clock::now_millis;
 use crate::error::AppendError;
 use crate::failpoint::{self, Point};
 use crate::record::batch::Inner;
-use crate::record::{BLANK_MIN, NewRecord, Version, crc32, sys_flag, write_blank};
+use crate::record::{BLANK_MIN, ChecksumPlace, NewRecord, Version, crc32, hidden_checksum, sys_flag, write_blank};
 use crate::segment::{Segment, SegmentWriter, Stage};
 use crate::types::{Appended, NewMessage};
 use crate::unit::RETIRED;
@@ -68,8 +68,8 @@ pub struct AppendLimits {
     /// `enabledAppendPropCRC`: every record has a crc in its properties. Records with a zero byte in the properties
     /// always have one. After a loss of power such zeros would look like a part that was never written.
     pub crc_property: bool,
-    /// Every record that has room for it gets a crc of its fields and properties that clients do not show.
-    pub hidden_crc: bool,
+    /// Every record that has room for it gets a checksum of its fields and properties that no response has.
+    pub hidden_checksum: bool,
     /// The store host that records carry.
     pub store_host: SocketAddr,
 }
@@ -89,7 +89,7 @@ struct Measured {
     len: usize,
     body_crc: u32,
     crc_property: bool,
-    hidden_crc: bool,
+    hidden_checksum: Option<ChecksumPlace>,
 }
 
 impl CommitLog {
@@ -163,8 +163,8 @@ impl CommitLog {
             record.crc_property = always_has_crc || has_zero(inner.properties);
             let len = measure(&mut record, limits)?;
             total += len;
-            let NewRecord { crc_property, hidden_crc, .. } = record;
-            records.push(Measured { len, body_crc: crc32(inner.body), crc_property, hidden_crc });
+            let NewRecord { crc_property, hidden_checksum, .. } = record;
+            records.push(Measured { len, body_crc: crc32(inner.body), crc_property, hidden_checksum });
         }
         if records.is_empty() || batch.common.body.len() > limits.max_body {
             return Err(AppendError::TooLarge { size: batch.common.body.len(), limit: limits.max_body });
@@ -183,7 +183,7 @@ impl CommitLog {
             for (inner, measured) in batch.inner.iter().zip(&records) {
                 (record.flag, record.properties, record.body) = (inner.flag, inner.properties, inner.body);
                 (record.body_crc, record.crc_property) = (measured.body_crc, measured.crc_property);
-                record.hidden_crc = measured.hidden_crc;
+                record.hidden_checksum = measured.hidden_checksum;
                 let bytes;
                 (bytes, out) = out.split_at_mut(measured.len);
                 match head {
@@ -489,7 +489,7 @@ pub(super) fn new_record<'a>(
         topic: queue.topic,
         properties: message.properties,
         crc_property: limits.crc_property || has_zero(message.properties) || has_zero(queue.topic.as_bytes()),
-        hidden_crc: false,
+        hidden_checksum: None,
     })
 }
 
@@ -498,19 +498,19 @@ fn has_zero(bytes: &[u8]) -> bool {
     simd::position(bytes, |block| block.any_of([0])).is_some()
 }
 
-/// Decides whether a record gets the hidden crc, and returns its length. That crc lowers no limit.
+/// Decides where a record gets the hidden checksum, and returns its length. That checksum lowers no limit.
+#[inline]
 pub(super) fn measure(record: &mut NewRecord<'_>, limits: &AppendLimits) -> Result<usize, AppendError> {
-    // The properties in a batch are stored as they were sent, so readers could take their end for a wrong crc.
-    let properties = record.properties;
-    let is_required = || crate::record::hidden_crc::position(properties).is_some();
-    record.hidden_crc = limits.hidden_crc || is_required();
-    match checked_len(record, limits) {
-        Err(_) if !is_required() => {
-            record.hidden_crc = false;
-            checked_len(record, limits)
-        }
-        len => len,
+    // The properties in a batch are stored as they were sent.
+    if hidden_checksum::needs_trailer(record.properties) {
+        record.hidden_checksum = Some(ChecksumPlace::Trailer);
+        return checked_len(record, limits);
     }
+    record.hidden_checksum = limits.hidden_checksum.then(|| ChecksumPlace::of(record));
+    checked_len(record, limits).or_else(|_| {
+        record.hidden_checksum = None;
+        checked_len(record, limits)
+    })
 }
 
 fn checked_len(record: &NewRecord<'_>, limits: &AppendLimits) -> Result<usize, AppendError> {

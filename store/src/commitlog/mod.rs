@@ -71,8 +71,8 @@ pub struct CommitLog {
     required_end: AtomicU64,
     refusal: Mutex<Option<&'static str>>,
     checksums: Checksums,
-    /// A user who has stated `enabledAppendPropCRC` gets Java's records.
-    pub(crate) writes_hidden_crc: bool,
+    /// A user who has stated `enabledAppendPropCRC` gets Java's records, unless `forceVerifyPropCRC` needs a checksum in them.
+    pub(crate) writes_hidden_checksum: bool,
     pub(crate) corruption: Corruption,
     /// Runs long waits.
     block: OnceLock<fn(&mut dyn FnMut())>,
@@ -115,7 +115,8 @@ impl CommitLog {
         dirs::check_mounted(&all, &files, 0)?;
         let mut log = CommitLog::over(segments, NewFiles::over(dirs::writable(config, &[])));
         log.next.flush_type = Some(config.flush_disk_type);
-        log.writes_hidden_crc = !config::Config::is_stated(config, "enabledAppendPropCRC");
+        log.writes_hidden_checksum = !config.enabled_append_prop_crc
+            && (config.force_verify_prop_crc || !config::Config::is_stated(config, "enabledAppendPropCRC"));
         if config.enabled_append_prop_crc || config.force_verify_prop_crc {
             log.checksums = Checksums::Record;
         }
@@ -163,7 +164,7 @@ impl CommitLog {
             required_end: AtomicU64::new(0),
             refusal: Mutex::new(None),
             checksums: Checksums::Body,
-            writes_hidden_crc: false,
+            writes_hidden_checksum: false,
             corruption: Corruption::default(),
             block: OnceLock::new(),
         }

@@ -22,7 +22,7 @@ fn limits() -> AppendLimits {
         max_body: 3000,
         long_topics: true,
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: false,
         store_host: SocketAddr::from(([127, 0, 0, 1], 10911)),
     }
 }

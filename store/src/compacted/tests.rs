@@ -34,7 +34,7 @@ pub(crate) fn record(topic: &str, keys: &str, offset: i64, body: &[u8]) -> Vec<u
         topic,
         properties: &bytes,
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: None,
     };
     let mut out = vec![0; record.encoded_len()];
     record.encode(&mut out);

@@ -73,7 +73,7 @@ impl Rig {
             max_body: 4 << 20,
             long_topics: true,
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: false,
             store_host: host,
         };
         let inner = pairs.iter().find(|(name, _)| *name == name::INNER_NUM).map(|(_, number)| number.parse().unwrap());

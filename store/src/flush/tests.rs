@@ -57,7 +57,7 @@ fn append(log: &CommitLog, len: usize) -> Result<Appended, AppendError> {
         max_body: 4096,
         long_topics: true,
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: false,
         store_host: SocketAddr::from(([127, 0, 0, 1], 2)),
     };
     log.append(

@@ -3,7 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::crc::crc32;
-use super::hidden_crc;
+use super::crc_trailer;
+use super::hidden_checksum::{self, ChecksumPlace};
 use super::layout::*;
 use super::properties::{NAME_END, VALUE_END, name};
 
@@ -29,8 +30,8 @@ pub struct NewRecord<'a> {
     pub properties: &'a [u8],
     /// Adds a property with a crc over the whole record (`enabledAppendPropCRC`).
     pub crc_property: bool,
-    /// Adds a crc over the fields and properties that clients do not show.
-    pub hidden_crc: bool,
+    /// Adds a checksum of the fields and properties that no response has.
+    pub hidden_checksum: Option<ChecksumPlace>,
 }
 
 impl NewRecord<'_> {
@@ -48,12 +49,16 @@ impl NewRecord<'_> {
     /// Bytes of the property string, the checksums included.
     pub(crate) fn properties_len(&self) -> usize {
         let added = if self.crc_property { usize::from(self.needs_separator()) + CRC_PROPERTY_LEN } else { 0 };
-        let hidden = if self.hidden_crc { hidden_crc::added_len(self.properties) } else { 0 };
-        self.properties.len() + hidden + added
+        let trailer = if self.has_trailer() { crc_trailer::added_len(self.properties) } else { 0 };
+        self.properties.len() + trailer + added
+    }
+
+    fn has_trailer(&self) -> bool {
+        self.hidden_checksum == Some(ChecksumPlace::Trailer)
     }
 
     fn needs_separator(&self) -> bool {
-        !self.hidden_crc && self.properties.last().is_some_and(|&last| last != VALUE_END)
+        !self.has_trailer() && self.properties.last().is_some_and(|&last| last != VALUE_END)
     }
 
     /// Writes the record over `out`.
@@ -103,7 +108,10 @@ impl NewRecord<'_> {
         out[FLAG..][..4].copy_from_slice(&self.flag.to_be_bytes());
         out[QUEUE_OFFSET..][..8].copy_from_slice(&self.queue_offset.to_be_bytes());
         out[PHYS_OFFSET..][..8].copy_from_slice(&self.phys_offset.to_be_bytes());
-        self.encode_from_body(Cursor { out, at: head.len() });
+        // The head may have the checksum of its own record there.
+        let mut to = Cursor { out, at: head.len() - size_of::<i64>() };
+        to.put(self.prepared_transaction_offset.to_be_bytes());
+        self.encode_from_body(to);
     }
 
     #[inline(always)]
@@ -118,9 +126,13 @@ impl NewRecord<'_> {
         to.put_slice(self.topic.as_bytes());
         to.put((self.properties_len() as u16).to_be_bytes());
         to.put_slice(self.properties);
-        if self.hidden_crc {
-            to.at += hidden_crc::added_len(self.properties);
-            hidden_crc::write(&mut to.out[..to.at], body);
+        match self.hidden_checksum {
+            Some(ChecksumPlace::Field) => hidden_checksum::write(to.out, body),
+            Some(ChecksumPlace::Trailer) => {
+                to.at += crc_trailer::added_len(self.properties);
+                crc_trailer::write(&mut to.out[..to.at], body);
+            }
+            None => {}
         }
         if self.crc_property {
             if self.needs_separator() {
@@ -190,6 +202,7 @@ impl Cursor<'_> {
 mod tests {
     use proptest::prelude::*;
 
+    use super::super::fixture::encoded;
     use super::super::view::{Entry, RecordError, RecordView};
     use super::*;
 
@@ -213,7 +226,7 @@ mod tests {
             topic: view.topic(),
             properties: view.property_bytes(),
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: None,
         };
         let mut bytes = vec![0; record.encoded_len()];
         record.encode(&mut bytes);
@@ -239,14 +252,8 @@ mod tests {
             topic,
             properties,
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: None,
         }
-    }
-
-    fn encoded(record: &NewRecord<'_>) -> Vec<u8> {
-        let mut bytes = vec![0; record.encoded_len()];
-        record.encode(&mut bytes);
-        bytes
     }
 
     #[test]

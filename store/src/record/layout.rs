@@ -41,6 +41,8 @@ pub(super) const SYS_FLAG: usize = 36;
 pub(super) const BORN_TIMESTAMP: usize = 40;
 /// Born host; from here on positions depend on the sys flag.
 pub(super) const BORN_HOST: usize = 48;
+/// The distance from the prepared transaction offset to the body.
+pub(super) const PREPARED_OFFSET_BEFORE_BODY: usize = 8 + 4;
 
 /// Magic of a record whose topic has a 1-byte length.
 pub const MAGIC_V1: u32 = 0xdaa3_20a7;
@@ -121,4 +123,14 @@ impl Version {
 /// Bytes of a host: address and a 4-byte port.
 pub(crate) fn host_len(v6: bool) -> usize {
     if v6 { 20 } else { 8 }
+}
+
+/// Returns the position and the stored value of the prepared transaction offset of the record that `bytes` begin with.
+#[inline]
+pub(super) fn prepared_offset_of(bytes: &[u8]) -> Option<(usize, i64)> {
+    let flags = i32::from_be_bytes(*bytes.get(SYS_FLAG..)?.first_chunk()?);
+    let hosts = host_len(flags & sys_flag::BORN_HOST_V6 != 0) + host_len(flags & sys_flag::STORE_HOST_V6 != 0);
+    // The store timestamp and the reconsume times come before it, too.
+    let at = BORN_HOST + hosts + 8 + 4;
+    Some((at, i64::from_be_bytes(*bytes.get(at..)?.first_chunk()?)))
 }

@@ -3,10 +3,12 @@
 pub mod batch;
 pub mod compression;
 mod crc;
+mod crc_trailer;
+pub mod delivery;
 mod encode;
 #[cfg(test)]
 pub(crate) mod fixture;
-pub(crate) mod hidden_crc;
+pub(crate) mod hidden_checksum;
 mod layout;
 mod message_id;
 pub mod properties;
@@ -16,6 +18,7 @@ mod virtual_offset;
 
 pub use crc::{crc32, java_hash};
 pub use encode::{NewRecord, write_blank};
+pub use hidden_checksum::ChecksumPlace;
 pub use layout::{
     BLANK_MAGIC, BLANK_MIN, CRC_PROPERTY_LEN, MAGIC_V1, MAGIC_V2, MIN_RECORD, PHYS_OFFSET, Version, sys_flag,
 };

@@ -1,7 +1,7 @@
 //! Verifies the entries of a commit log file, and finds the next entry after corrupt bytes.
 //!
 //! Every entry can be verified alone: it has a magic number, lengths that add up, its own offset and a CRC of its body.
-//! The other fields and the properties are covered by the [`hidden_crc`], or by the CRC property (`enabledAppendPropCRC`).
+//! The other fields and the properties are covered by the [`hidden_checksum`], or by the CRC property (`enabledAppendPropCRC`).
 
 use std::ops::Range;
 
@@ -9,10 +9,10 @@ use memchr::memmem;
 
 use super::crc::crc32;
 use super::encode::crc_property;
-use super::hidden_crc;
+use super::hidden_checksum;
 use super::layout::{
-    BLANK_MAGIC, BLANK_MIN, BORN_HOST, CRC_PROPERTY_LEN, MAGIC_V1, MIN_RECORD, PHYS_OFFSET, QUEUE_ID, QUEUE_OFFSET,
-    SYS_FLAG, Version, host_len, sys_flag,
+    BLANK_MAGIC, BLANK_MIN, CRC_PROPERTY_LEN, MAGIC_V1, MIN_RECORD, PHYS_OFFSET, QUEUE_ID, QUEUE_OFFSET, Version,
+    prepared_offset_of,
 };
 use super::view::{Entry, RecordError, RecordView};
 
@@ -27,9 +27,9 @@ const MAX_TRAILER_BYTES: usize = 2 * (2 + i16::MAX as usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Checksums {
     None,
-    /// The hidden CRC of a record that has one. The body is not read.
+    /// The hidden checksum of a record that has one. The body is not read.
     Fields,
-    /// The body's CRC, and the hidden CRC of a record that has one.
+    /// The body's CRC, and the hidden checksum of a record that has one.
     Body,
     /// The CRC property of a record that ends with one, else as `Body`. Only for logs that are written with the
     /// property: in others a client may have sent it.
@@ -42,11 +42,11 @@ impl Checksums {
     pub(crate) fn verify(self, record: &RecordView<'_>) -> Result<(), RecordError> {
         let fits = match self {
             Checksums::None => true,
-            Checksums::Fields => hidden_crc::fits(record),
-            Checksums::Body => record.body_crc_fits() && hidden_crc::fits(record),
+            Checksums::Fields => hidden_checksum::fits(record),
+            Checksums::Body => record.body_crc_fits() && hidden_checksum::fits(record),
             Checksums::Record => match split_crc_property(record) {
                 Some((covered, property)) => *property == crc_property(crc32(covered)),
-                None => record.body_crc_fits() && hidden_crc::fits(record),
+                None => record.body_crc_fits() && hidden_checksum::fits(record),
             },
         };
         if fits { Ok(()) } else { Err(RecordError::Crc) }
@@ -55,6 +55,10 @@ impl Checksums {
 
 /// Splits a record before its CRC property. One byte of the property's name may be corrupt.
 fn split_crc_property<'a>(record: &RecordView<'a>) -> Option<(&'a [u8], &'a [u8; CRC_PROPERTY_LEN])> {
+    // Such a record has no CRC property of its own, so a client has sent this one.
+    if hidden_checksum::is_checksum(record.stored_prepared_offset()) {
+        return None;
+    }
     let property = record.property_bytes().last_chunk::<CRC_PROPERTY_LEN>()?;
     let pattern = crc_property(0);
     let wrong = (0..CRC_PROPERTY_LEN).filter(|at| !CRC_DIGITS.contains(at) && property[*at] != pattern[*at]).count();
@@ -187,10 +191,7 @@ impl<'a> FileBytes<'a> {
 
 /// The position after the body of the record that `bytes` begin with.
 fn body_end(bytes: &[u8]) -> Option<usize> {
-    let flags = u32_at(bytes, SYS_FLAG)?.cast_signed();
-    let hosts = host_len(flags & sys_flag::BORN_HOST_V6 != 0) + host_len(flags & sys_flag::STORE_HOST_V6 != 0);
-    // Store timestamp, reconsume times and prepared transaction offset.
-    let length_at = BORN_HOST + hosts + 8 + 4 + 8;
+    let length_at = prepared_offset_of(bytes)?.0 + size_of::<i64>();
     Some(length_at + 4 + u32_at(bytes, length_at)? as usize)
 }
 

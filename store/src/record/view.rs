@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use thiserror::Error;
 
 use super::crc::{crc32, java_hash};
+use super::hidden_checksum::is_checksum;
 use super::layout::*;
 use super::properties::{Properties, name};
 
@@ -193,9 +194,14 @@ impl<'a> RecordView<'a> {
         self.i32_at(self.body_at - 16)
     }
 
-    /// Physical offset of the half message.
+    /// Physical offset of the half message. It is 0 if the field has the hidden checksum.
     pub fn prepared_transaction_offset(&self) -> i64 {
-        self.i64_at(self.body_at - 12)
+        Some(self.stored_prepared_offset()).filter(|field| !is_checksum(*field)).unwrap_or(0)
+    }
+
+    #[inline]
+    pub(super) fn stored_prepared_offset(&self) -> i64 {
+        self.i64_at(self.body_at - PREPARED_OFFSET_BEFORE_BODY)
     }
 
     /// The body as stored (perhaps compressed).
@@ -221,6 +227,11 @@ impl<'a> RecordView<'a> {
     /// The property string.
     pub fn property_bytes(&self) -> &'a [u8] {
         &self.bytes[self.topic_at + self.topic_len + 2..]
+    }
+
+    /// Whether the topic or the properties have a zero byte.
+    pub(crate) fn has_zero_after_body(&self) -> bool {
+        self.topic_bytes().contains(&0) || self.property_bytes().contains(&0)
     }
 
     /// The properties.
@@ -249,7 +260,7 @@ impl<'a> RecordView<'a> {
         self.body_len == 0 || crc32(self.body()) == self.body_crc()
     }
 
-    /// Whether the crc property fits the rest of the record (`forceVerifyPropCRC`); false without one.
+    /// Whether the crc property fits the rest of the record; false without one.
     pub fn property_crc_fits(&self) -> bool {
         let Some(digits) = self.properties().get_bytes(name::CRC32) else { return false };
         let Some((covered, _)) = self.bytes.split_last_chunk::<CRC_PROPERTY_LEN>() else { return false };

@@ -9,7 +9,7 @@ use std::ops::Range;
 use super::cut_off::data_end;
 use crate::commitlog::{CommitLog, bytes_of};
 use crate::progress::Progress;
-use crate::record::{Entry, FileBytes, RecordError, RecordView};
+use crate::record::{Checksums, Entry, FileBytes, RecordError, RecordView};
 use crate::segment::{SECTOR_SIZE, Segment};
 
 /// The checks besides the lengths of a record.
@@ -17,7 +17,7 @@ use crate::segment::{SECTOR_SIZE, Segment};
 pub(crate) struct Checks {
     /// `checkCRCOnRecover`: the body's crc.
     pub crc: bool,
-    /// `forceVerifyPropCRC`: the crc property instead of the body's crc.
+    /// `forceVerifyPropCRC`: also the checksum of the properties, in each record that has one.
     pub crc_property: bool,
     /// From this offset on, parts of records may never have reached the device. The body's crc does not cover topic and
     /// properties, and zeros there may leave all lengths intact.
@@ -240,10 +240,7 @@ fn misses_a_part(file: &[u8], at: usize, record: &RecordView<'_>) -> bool {
 /// Whether bytes of the record are missing: bytes that were not copied yet are zero. See [`misses_a_part`] for the
 /// reason why valid records are not affected.
 pub(crate) fn is_half_written(record: &[u8]) -> bool {
-    RecordView::parse(record).is_ok_and(|record| {
-        let has_zero = record.topic_bytes().contains(&0) || record.property_bytes().contains(&0);
-        has_zero && !record.property_crc_fits()
-    })
+    RecordView::parse(record).is_ok_and(|record| record.has_zero_after_body() && !record.property_crc_fits())
 }
 
 /// Reads the entry at `offset` with all checks.
@@ -261,5 +258,5 @@ fn read_checked(bytes: &[u8], offset: u64, checks: Checks) -> Result<Entry<'_>, 
 }
 
 fn crc_fits(view: &RecordView<'_>, checks: Checks) -> bool {
-    if checks.crc_property { view.property_crc_fits() } else { view.body_crc_fits() }
+    if checks.crc_property { Checksums::Record.verify(view).is_ok() } else { view.body_crc_fits() }
 }

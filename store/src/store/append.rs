@@ -208,7 +208,7 @@ impl Store {
             max_body: usize::try_from(config.max_message_size).unwrap_or(0),
             long_topics: config.auto_message_version_on_topic_len,
             crc_property: config.enabled_append_prop_crc,
-            hidden_crc: self.core.log.writes_hidden_crc,
+            hidden_checksum: self.core.log.writes_hidden_checksum,
             store_host: self.store_host(),
         })
     }

@@ -50,7 +50,7 @@ fn written_again() {
                 topic: view.topic(),
                 properties: view.property_bytes(),
                 crc_property: false,
-                hidden_crc: false,
+                hidden_checksum: None,
             };
             let mut bytes = vec![0; record.encoded_len()];
             record.encode(&mut bytes);
@@ -76,7 +76,7 @@ fn appended_again() {
             max_body: 4 << 20,
             long_topics: true,
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: false,
             store_host: view.store_host(),
         };
         let message = NewMessage {

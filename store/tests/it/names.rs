@@ -87,7 +87,7 @@ fn write_log(root: &Path) -> i64 {
     let log = CommitLog::load(root.join("commitlog"), LOG_FILE).unwrap();
     let store_host = "127.0.0.1:10911".parse().unwrap();
     let limits =
-        AppendLimits { max_body: 1 << 20, long_topics: true, crc_property: false, hidden_crc: false, store_host };
+        AppendLimits { max_body: 1 << 20, long_topics: true, crc_property: false, hidden_checksum: false, store_host };
     let next = AtomicI64::new(0);
     let put = |topic: &str, queue_id, next: &AtomicI64, names: &str| {
         let mut bytes = Vec::new();

@@ -81,8 +81,7 @@ fn copy_tree(from: &Path, to: &Path) {
 
 /// Sends a message whose record has exactly `size` bytes.
 fn send_sized(store: &Store, topic: &str, key: &str, size: usize) -> Appended {
-    const HIDDEN_CRC_BYTES: usize = 16;
-    let fixed = 91 + topic.len() + "KEYS".len() + key.len() + 2 + HIDDEN_CRC_BYTES;
+    let fixed = 91 + topic.len() + "KEYS".len() + key.len() + 2;
     let appended = faults_support::send(store, topic, 0, key, &vec![b'x'; size - fixed]);
     assert_eq!(appended.end - appended.phys_offset, size as u64);
     appended

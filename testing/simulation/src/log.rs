@@ -100,7 +100,7 @@ impl MemoryLog {
             topic: "T",
             properties: b"",
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: None,
         };
         if new.encoded_len() + BLANK_MIN > room {
             write_blank(self.room_for(room).first_chunk_mut().unwrap(), room as u32);

@@ -1,10 +1,14 @@
 //! Reads responses.
 
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use remoting::Command;
 use serde_json::Value;
-use store::record::RecordView;
+use store::record::{RecordView, delivery};
+
+/// Whether this process has started release 0.8.0, whose responses have the hidden checksum.
+static HAS_LAST_RELEASE: AtomicBool = AtomicBool::new(false);
 
 /// Parses the body as JSON.
 pub fn json(response: &Command) -> Value {
@@ -38,11 +42,37 @@ impl Stored {
     }
 }
 
+pub(crate) fn expect_last_release() {
+    HAS_LAST_RELEASE.store(true, Ordering::Relaxed);
+}
+
+/// Reads the first record of a response, as the strictest client does.
+///
+/// # Errors
+/// The record is malformed, or has a checksum that Java's broker would not send.
+pub fn delivered_record(body: &[u8]) -> Result<RecordView<'_>, String> {
+    let record = RecordView::parse(body).map_err(|error| error.to_string())?;
+    if HAS_LAST_RELEASE.load(Ordering::Relaxed) {
+        return Ok(record);
+    }
+    let properties = String::from_utf8_lossy(record.property_bytes());
+    let is_property = |piece: &str| piece.split_once('\x01').is_some_and(|(name, _)| !name.is_empty());
+    if !properties.split_terminator('\x02').all(is_property) {
+        return Err(format!("{record:?} has malformed properties: {properties:?}"));
+    }
+    let mut delivered = Vec::new();
+    delivery::append(record.bytes(), &mut delivered);
+    if delivered != record.bytes() {
+        return Err(format!("{record:?} has its hidden checksum"));
+    }
+    Ok(record)
+}
+
 /// Returns the records of a body.
 pub fn records(mut body: &[u8]) -> Vec<Stored> {
     let mut records = Vec::new();
     while !body.is_empty() {
-        let view = RecordView::parse(body).unwrap();
+        let view = delivered_record(body).unwrap();
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
         records.push(Stored {
             topic: view.topic().to_owned(),

@@ -140,7 +140,7 @@ impl LogFiles<'_> {
             topic: FILLER_TOPIC,
             properties: &[],
             crc_property: has_crc,
-            hidden_crc: false,
+            hidden_checksum: None,
         };
         let too_small = || io::Error::other(format!("no record fits into the {size} bytes at {}", self.end));
         let body = &vec![0; size.checked_sub(empty.encoded_len()).ok_or_else(too_small)?];

@@ -22,7 +22,7 @@ pub(crate) fn fields<'a>(record: &RecordView<'a>) -> NewRecord<'a> {
         topic: record.topic(),
         properties: record.property_bytes(),
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: None,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use remoting::server::{Cx, Outcome};
 use store::RecordSlice;
+use store::record::delivery;
 
 use super::Messages;
 
@@ -9,6 +10,8 @@ use super::Messages;
 const MIN_RESPONSE_BYTES: usize = 64 << 10;
 /// Shorter runs are cheaper to copy.
 const MIN_RUN_BYTES: usize = 2 << 10;
+/// A record with a hidden checksum is sent as its head, an empty field and its rest.
+const MAX_SLICES_PER_RUN: usize = 3;
 
 /// `None`: the records must be copied.
 #[inline]
@@ -26,7 +29,9 @@ pub(super) fn write(cx: &mut Cx<'_>, messages: &Messages) -> Option<Outcome> {
     if runs.iter().any(RecordSlice::is_damaged) {
         return None;
     }
-    let outcome = cx.write_vectored(page.code, page.remark(), page, &runs.iter().map(|run| &**run).collect::<Vec<_>>());
+    let mut slices = Vec::new();
+    runs.iter().try_for_each(|run| delivery::add_slices(run, &mut slices, max_runs * MAX_SLICES_PER_RUN))?;
+    let outcome = cx.write_vectored(page.code, page.remark(), page, &slices);
     // The kernel does not send an unreadable page, but its copy in the backlog is zeros. The client pulls again.
     if runs.iter().any(RecordSlice::is_damaged) {
         cx.conn().close();

@@ -189,7 +189,7 @@ mod tests {
             topic: names::OP_HALF_TOPIC,
             properties,
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: None,
         };
         let mut bytes = vec![0; record.encoded_len()];
         record.encode(&mut bytes);

@@ -2,21 +2,45 @@
 
 use std::os::unix::fs::FileExt;
 
+use remoting::RequestCode;
+use store::record::sys_flag::TRANSACTION_COMMIT;
 use test_cluster::requests::{self, message};
 use test_cluster::responses::records;
-use test_cluster::{Builder, Cluster, Half};
+use test_cluster::{Builder, Cluster, Half, TestClient};
+
+/// The record of a committed message has its checksum in another place.
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Plain,
+    Committed,
+}
+
+/// Sends a message to the first queue of `T`.
+async fn send(client: &TestClient, kind: Kind, properties: &str) {
+    match kind {
+        Kind::Plain => drop(client.ok(message("T", 0, properties, "payment")).await),
+        Kind::Committed => {
+            let half = requests::half_message("T", "payment");
+            let properties =
+                format!("{}{}", requests::separated(&format!("{properties};")), half.get("properties").unwrap());
+            let half = Half::of_response(&client.ok(requests::set(half, "properties", properties)).await);
+            client.ok(half.end(TRANSACTION_COMMIT)).await;
+        }
+    }
+}
 
 /// Returns the amounts that a consumer gets after one of them was changed on the disk.
-async fn amounts_after_corruption(builder: Builder) -> Vec<String> {
+async fn amounts_after_corruption(builder: Builder, kind: Kind) -> Vec<String> {
     let mut cluster = builder.start().await;
     let client = cluster.client(0);
     client.create_topic("T", 1).await;
-    for amount in ["1", "1000", "3"] {
-        client.send("T", 0, &format!("amount={amount}"), "payment").await;
+    for (offset, amount) in (1..).zip(["1", "1000", "3"]) {
+        send(&client, kind, &format!("amount={amount}")).await;
+        client.wait_for_offset("T", 0, offset).await;
     }
     cluster.broker(0).stop().await;
     let path = cluster.store(0).join("commitlog/00000000000000000000");
-    let at = std::fs::read(&path).unwrap().windows(11).position(|bytes| bytes == b"amount\x011000").unwrap();
+    let at = std::fs::read(&path).unwrap().windows(11).rposition(|bytes| bytes == b"amount\x011000").unwrap();
     std::fs::File::options().write(true).open(path).unwrap().write_all_at(b"9", at as u64 + 7).unwrap();
     cluster.broker(0).start().await;
 
@@ -34,10 +58,72 @@ async fn amounts_after_corruption(builder: Builder) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupt_property_is_not_delivered_unless_the_checksum_is_turned_off() {
-    assert_eq!(amounts_after_corruption(Cluster::builder()).await, ["1", "3"]);
-    assert_eq!(amounts_after_corruption(Cluster::builder().key("enabledAppendPropCRC", true)).await, ["1", "3"]);
+    assert_eq!(amounts_after_corruption(Cluster::builder(), Kind::Plain).await, ["1", "3"]);
+    assert_eq!(amounts_after_corruption(Cluster::builder(), Kind::Committed).await, ["1", "3"]);
+    let visible = Cluster::builder().key("enabledAppendPropCRC", true);
+    assert_eq!(amounts_after_corruption(visible, Kind::Plain).await, ["1", "3"]);
     let without = Cluster::builder().key("enabledAppendPropCRC", false);
-    assert_eq!(amounts_after_corruption(without).await, ["1", "9000", "3"]);
+    assert_eq!(amounts_after_corruption(without, Kind::Plain).await, ["1", "9000", "3"]);
+}
+
+/// The decoder of the test client fails at a hidden checksum in either place.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_response_has_a_checksum_that_java_would_not_send() {
+    let cluster = Cluster::builder().start().await;
+    let client = cluster.client(0);
+    client.create_topic("T", 1).await;
+    client.create_group("G").await;
+    client.commit_offset("G", "T", 0, 0).await;
+    send(&client, Kind::Plain, "KEYS=k").await;
+    send(&client, Kind::Plain, "KEYS=k;code=a\0b").await;
+    send(&client, Kind::Committed, "KEYS=k").await;
+    client.wait_for_offset("T", 0, 3).await;
+    let pulled = client.messages("T", 0).await;
+    assert!(pulled.iter().all(|message| message.property("__CRC32#").is_none()), "{pulled:?}");
+
+    let ends =
+        [("beginTimestamp", "0"), ("endTimestamp", "9999999999999"), ("maxNum", "32"), ("topic", "T"), ("key", "k")];
+    let query = requests::request(RequestCode::QUERY_MESSAGE, &ends);
+    cluster
+        .wait("the index", async || (records(&client.call(query.clone()).await.body).len() == 3).then_some(()))
+        .await;
+    let queue = [("consumerGroup", "G"), ("topic", "T"), ("queueId", "0"), ("maxMsgNums", "32")];
+    assert_eq!(records(&client.ok(requests::request(RequestCode::PEEK_MESSAGE, &queue)).await.body), pulled);
+    assert_eq!(records(&client.ok(requests::pop("G", "T", 0)).await.body), pulled);
+    for message in pulled {
+        let view =
+            requests::request(RequestCode::VIEW_MESSAGE_BY_ID, &[("topic", "T")]).field("offset", message.phys_offset);
+        assert_eq!(records(&client.ok(view).await.body), [message]);
+    }
+
+    // A large response is sent from the mapped file.
+    let bodies = Vec::from_iter(["a", "b", "c"].map(|letter| letter.repeat(40_000)));
+    for body in &bodies {
+        client.send("Large", 0, "", body).await;
+    }
+    assert_eq!(client.bodies("Large", 0).await, bodies);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_keeps_intact_records_whatever_the_keys_for_checksums_say() {
+    let mut cluster = Cluster::builder().start().await;
+    cluster.client(0).create_topic("T", 1).await;
+    let mut sent = Vec::new();
+    for keys in [
+        "forceVerifyPropCRC=true",
+        "forceVerifyPropCRC=false\nenabledAppendPropCRC=false",
+        "forceVerifyPropCRC=true\nenabledAppendPropCRC=false",
+        "forceVerifyPropCRC=true\nenabledAppendPropCRC=true",
+    ] {
+        cluster.broker(0).set_keys(keys);
+        cluster.broker(0).restart().await;
+        // A producer can send the CRC property of a message that it has received.
+        cluster.client(0).ok(requests::batch("T", 0, "", &[("__CRC32#=0123456789;", keys), ("", keys)])).await;
+        sent.extend([keys; 2]);
+        cluster.broker(0).kill();
+        cluster.broker(0).start().await;
+        assert_eq!(cluster.client(0).bodies("T", 0).await, sent);
+    }
 }
 
 /// Returns how often a text is in the record of a message that a consumer has forwarded with all its properties, and
@@ -63,6 +149,5 @@ async fn counts_in_copies(builder: Builder, text: &str) -> [usize; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_message_has_only_its_own_checksum() {
-    assert_eq!(counts_in_copies(Cluster::builder(), "#crc32").await, [1, 1]);
     assert_eq!(counts_in_copies(Cluster::builder().key("enabledAppendPropCRC", true), "__CRC32#").await, [1, 1]);
 }

@@ -73,8 +73,6 @@ impl<'a> Cluster<'a> {
                 ("authenticationEnabled", "false"),
                 ("authorizationEnabled", "false"),
                 ("brokerIP2", "127.0.0.1"),
-                // The commands print the sizes and offsets of records, which the hidden checksum would change.
-                ("enabledAppendPropCRC", "false"),
                 ("enableLmq", "true"),
                 ("enableMultiDispatch", "true"),
                 // The lite subscription is sent only once, and must last for the whole test.

@@ -35,7 +35,7 @@ fn record(pairs: &[(&str, &[u8])], body: &[u8], sys_flag: i32, born_timestamp: i
         topic: "%RETRY%g_T",
         properties: &encoded,
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: None,
     };
     let mut bytes = vec![0; record.encoded_len()];
     record.encode(&mut bytes);

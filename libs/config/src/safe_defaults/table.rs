@@ -89,7 +89,7 @@ pub const TABLE: &[SafeDefault] = &[
         key: "enabledAppendPropCRC",
         java_default: "false",
         restoring_value: "false",
-        meaning: "Each record has a checksum of its properties, which takes up to 17 bytes and which clients do not show.",
+        meaning: "Each record has a checksum of its properties, which no response contains.",
         risk: "A corrupt property is delivered.",
         is_unsafe: |value| value == "false",
         is_relevant: |_| true,

@@ -52,7 +52,7 @@ impl Group {
             topic,
             properties: b"",
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: None,
         };
         let len = HEAD + record.encoded_len();
         if self.files.last().unwrap().1.len() + len + 8 > FILE {

@@ -128,7 +128,7 @@ fn two_records() -> Vec<u8> {
             properties: b"TAGS\x01a\x02",
             body: b"body",
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: None,
         };
         let mut bytes = vec![0; new.encoded_len()];
         new.encode(&mut bytes);

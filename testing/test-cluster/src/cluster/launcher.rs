@@ -57,6 +57,7 @@ pub(super) struct Launcher {
     /// This command replaces FerroMQ's program.
     pub(super) command: Option<Command>,
     pub(super) ulimit: Option<String>,
+    pub(super) network_namespace: Option<String>,
     pub(super) jvm_options: Vec<String>,
     pub(super) env: BTreeMap<String, String>,
 }
@@ -66,19 +67,27 @@ impl Launcher {
     pub(super) fn spawn(&self, name: &str, program: Program, arguments: &[OsString], log: &Path) -> LoggedProcess {
         let home = log.parent().unwrap();
         let template = match (self.implementation, &self.command) {
-            (Implementation::Java(version), _) => {
+            (Implementation::Java(version), _) if self.network_namespace.is_none() => {
                 return LoggedProcess::start_java(name, self.java(version, program, home).arguments(arguments), log);
             }
+            (Implementation::Java(version), _) => &self.java(version, program, home).into_command(),
             (_, Some(command)) => command,
             (Implementation::FerroMq, None) => &Command::new(binary(program.name())),
-            (Implementation::Release(commit), None) => &Command::new(revisions::server(commit, program.name())),
+            (Implementation::Release(commit), None) => {
+                crate::responses::expect_last_release();
+                &Command::new(revisions::server(commit, program.name()))
+            }
         };
-        let mut command = Command::new(template.get_program());
-        if let Some(limit) = &self.ulimit {
-            command = Command::new("sh");
-            command.args(["-c", &format!(r#"ulimit {limit} && exec "$0" "$@""#)]).arg(template.get_program());
+        let mut words: Vec<OsString> = Vec::new();
+        if let Some(namespace) = &self.network_namespace {
+            words.extend(["ip", "netns", "exec", namespace].map(OsString::from));
         }
-        command.args(template.get_args()).args(arguments).current_dir(home).env("HOME", home);
+        if let Some(limit) = &self.ulimit {
+            words.extend(["sh", "-c", &format!(r#"ulimit {limit} && exec "$0" "$@""#)].map(OsString::from));
+        }
+        words.push(template.get_program().into());
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]).args(template.get_args()).args(arguments).current_dir(home).env("HOME", home);
         for variable in ["NAMESRV_ADDR", "FERROMQ_LOG_FILE", "ROCKETMQ_HOME", "JAVA_OPT", "JAVA_OPT_EXT"] {
             command.env_remove(variable);
         }

@@ -86,7 +86,7 @@ fn record(at: u64, body: &[u8]) -> Vec<u8> {
         topic: "T",
         properties: b"",
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: None,
     };
     let mut bytes = vec![0; new.encoded_len()];
     new.encode(&mut bytes);

@@ -171,7 +171,7 @@ impl Checker {
         let Some((topic, _)) = half.destination() else {
             return self.parts.forwarder.never(view, &NoDestination::Missing);
         };
-        self.properties.fill_from(view, &[Known::PreparedQueueOffset, Known::RealQueueId]);
+        self.properties.fill_from(view, &[Known::PreparedQueueOffset, Known::RealQueueId, Known::WaitsSince]);
         self.properties.put(Known::TransactionPrepared, b"true");
         let message = NewMessage {
             sys_flag: view.sys_flag() | sys_flag::TRANSACTION_PREPARED,
@@ -188,6 +188,7 @@ impl Checker {
     fn give_up(&mut self, view: &RecordView<'_>, half: &Half<'_>, notes: &mut Notes) -> Forwarded {
         let topic = TopicConfig::new(names::TRANS_CHECK_MAX_TIME_TOPIC, 1, PERM_READ | PERM_WRITE);
         self.parts.tables.topics.create_if_absent(topic);
+        self.properties.remove(Known::WaitsSince);
         let forwarded = self.put(names::TRANS_CHECK_MAX_TIME_TOPIC, view);
         let Forwarded::Done(_) = forwarded else { return forwarded };
         notes.given_up += 1;
@@ -301,7 +302,7 @@ impl Checker {
             topic,
             properties: self.properties.as_bytes(),
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: None,
         };
         let mut body = vec![0; record.encoded_len()];
         record.encode(&mut body);

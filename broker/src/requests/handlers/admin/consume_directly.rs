@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use remoting::header::{ConsumeMessageDirectlyResult, Header};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Request, RequestCode};
+use store::record::delivery;
 use store::{ReadError, Store};
 
 use super::ask_consumer;
@@ -68,14 +68,15 @@ impl Handler for ConsumeDirectly {
             Some(Ok(NamedMessage::Deleted { .. })) | None => return missing(ReadError::NoRecord),
             Some(Err(error)) => return missing(error),
         };
-        let record = Bytes::copy_from_slice(&record);
+        let mut body = Vec::new();
+        delivery::append(&record, &mut body);
         let client_id = request.client_id.as_deref().unwrap_or_default();
         let target = match ask_consumer::Target::find(&self.consumers, group, client_id) {
             Ok(target) => target,
             Err(refusal) => return refusal.into(),
         };
         Outcome::Later(Box::pin(async move {
-            let answer = push::consume_directly::call(&target.client.conn, fields, record).await;
+            let answer = push::consume_directly::call(&target.client.conn, fields, body.into()).await;
             target.reply(answer)
         }))
     }

@@ -218,8 +218,15 @@ impl Server {
         let end = queue.as_ref().map_or(0, |queue| queue.max_offset());
         Invariant::NoLoss.require(end >= from, || format!("{topic}:{id} ends at {end}, not at {from}"))?;
         let Some(queue) = queue else { return Ok(Vec::new()) };
-        let record = |offset| self.store().queue_record_now(&queue, offset).unwrap();
+        let record = |offset| self.delivered(&queue, offset);
         Ok((from..end).flat_map(|offset| decode(&record(offset))).collect())
+    }
+
+    /// Returns a record as a response would have it.
+    fn delivered(&self, queue: &store::Queue, offset: i64) -> Vec<u8> {
+        let mut body = Vec::new();
+        store::copy_record(&self.store().queue_record_now(queue, offset).unwrap(), &mut body);
+        body
     }
 
     pub(crate) fn is_waiting(&self, PopArgs { by: (group, topic), queue, .. }: PopArgs) -> bool {
@@ -315,7 +322,7 @@ impl Server {
         self.await_dispatch().await;
         let read = |offset| {
             let queue = self.store().queue(&format!("%RETRY%{group:?}"), 0).unwrap();
-            let record = self.store().queue_record_now(&queue, offset).unwrap();
+            let record = self.delivered(&queue, offset);
             (common::records(&record)[0].property("RETRY_TOPIC").unwrap().to_owned(), (offset, decode(&record)[0]))
         };
         (before..self.pull_retry_offsets(group).end).map(read).collect()

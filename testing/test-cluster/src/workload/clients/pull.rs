@@ -130,7 +130,7 @@ impl Connection {
 pub fn records(mut body: &[u8]) -> io::Result<Vec<RecordView<'_>>> {
     let mut records = Vec::new();
     while !body.is_empty() {
-        let record = RecordView::parse(body).map_err(io::Error::other)?;
+        let record = crate::responses::delivered_record(body).map_err(io::Error::other)?;
         body = &body[record.size()..];
         records.push(record);
     }

@@ -26,7 +26,7 @@ fn record(sys_flag: i32, properties: &[u8], body: &[u8]) -> Vec<u8> {
         topic: "T",
         properties,
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: None,
     };
     let mut bytes = vec![0; record.encoded_len()];
     record.encode(&mut bytes);

@@ -156,7 +156,7 @@ impl MemoryTopic {
             topic: TOPIC,
             properties: properties.as_bytes(),
             crc_property: false,
-            hidden_crc: false,
+            hidden_checksum: None,
         };
         let mut bytes = vec![0; record.encoded_len()];
         record.encode(&mut bytes);
