@@ -217,9 +217,10 @@ async fn start_server(setup: ControllerSetup, settings: LiveFile) -> Result<Runn
     let config = Arc::new(Live::new(config));
     let settings = Arc::new(settings.with(Arc::clone(&config)).with(Arc::new(Live::new(netty.clone()))));
     let elections = Elections::new(Consensus::new(node.clone()), config, client);
-    let guard = Guard::new(&setup.protection, setup.reach, Some(&tls));
+    let mut guard = Guard::new(&setup.protection, setup.reach, Some(&tls));
+    peers.members.iter().for_each(|member| guard.trust(&member.addr));
     let services = Services { elections: elections.clone(), settings, peers: peers.clone(), guard };
-    let mut router = handlers::router(&services, &setup.protection, setup.reach, Some(&tls));
+    let mut router = handlers::router(&services);
     let meters = router.meters();
     let (heartbeats, lost) = (elections.heartbeats.clone(), elections.lost.clone());
     router.set_closed(move |conn| {

@@ -22,6 +22,7 @@ use config::setup::{check_directory, listed};
 use config::{Config, Live, LiveFile, NamesrvSetup, Unsupported, unsupported};
 use program::check::Report;
 use program::listen::{self, BadAddress};
+use program::senders::Guard;
 use program::shutdown::GracePeriod;
 use remoting::client::{Client, ClientOptions};
 use remoting::server::{ConnHandle, Router, Server, ServerOptions};
@@ -196,7 +197,7 @@ async fn start_server(setup: NamesrvSetup) -> Result<Running, StartError> {
     let accepts_shadows = setup.extensions.accept_shadows;
     let services = Services { routes, kv, config: live, settings, accepts_shadows, started: Instant::now() };
 
-    let mut router = handlers::router(&services, &setup.protection, setup.reach, Some(&tls));
+    let mut router = handlers::router(&services, Guard::new(&setup.protection, setup.reach, Some(&tls)));
     unregister_with_connection(&mut router, &services);
     let go_away = router.go_away();
     let router = Arc::new(router);

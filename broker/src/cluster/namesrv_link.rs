@@ -37,7 +37,7 @@ use remoting::body::topic_move::FLAG_MOVED;
 use remoting::client::Client;
 use remoting::{Command, ResponseCode};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
@@ -63,6 +63,19 @@ pub struct MasterInfo {
     pub addr: Option<String>,
     /// Its address for replicas.
     pub ha_addr: Option<String>,
+}
+
+/// What the name servers have said since the start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FirstRegistration {
+    Unanswered,
+    /// No name server has registered the broker, and this one has given a reason.
+    Rejected {
+        name_server: String,
+        remark: String,
+    },
+    /// At least one name server has registered the broker.
+    Accepted,
 }
 
 /// Called with the answer to each registration.
@@ -92,8 +105,7 @@ pub struct NamesrvLink {
     isolated: AtomicBool,
     /// A fenced master registers with this id.
     fenced_id: Mutex<Option<i64>>,
-    /// Whether a name server has registered the broker since the start.
-    was_registered: AtomicBool,
+    first_registration: watch::Sender<FirstRegistration>,
     registered: OnceLock<Box<Registered>>,
     /// What each name server has last reported about another broker with this broker's name and id.
     conflicts: Mutex<BTreeMap<String, String>>,
@@ -132,7 +144,7 @@ impl NamesrvLink {
             closed: AtomicBool::new(false),
             isolated: AtomicBool::new(false),
             fenced_id: Mutex::default(),
-            was_registered: AtomicBool::new(false),
+            first_registration: watch::Sender::new(FirstRegistration::Unanswered),
             registered: OnceLock::new(),
             conflicts: Mutex::default(),
         }
@@ -172,11 +184,21 @@ impl NamesrvLink {
             Some("the broker waits for the other brokers of its group, or for a controller that names the master")
         } else if self.servers.addresses().is_empty() {
             Some("no name server is known (namesrvAddr)")
-        } else if !self.was_registered.load(Ordering::SeqCst) {
+        } else if !self.was_registered() {
             Some("no name server has registered the broker yet")
         } else {
             None
         }
+    }
+
+    /// Whether a name server has registered the broker since the start.
+    fn was_registered(&self) -> bool {
+        *self.first_registration.borrow() == FirstRegistration::Accepted
+    }
+
+    /// Follows the responses of the name servers.
+    pub(crate) fn first_registration(&self) -> watch::Receiver<FirstRegistration> {
+        self.first_registration.subscribe()
     }
 
     /// Returns a line for each conflict of this broker's name: the reachable name server that has it, and a sentence.
@@ -483,7 +505,7 @@ impl NamesrvLink {
             }
             match answer {
                 Ok(answer) if answer.code == ResponseCode::SUCCESS.0 => {
-                    self.was_registered.store(true, Ordering::SeqCst);
+                    self.first_registration.send_replace(FirstRegistration::Accepted);
                     self.servers.is_current(&addr);
                     if master.as_ref().is_none_or(|known| known.addr.is_none()) {
                         master = Some(MasterInfo::of(&answer));
@@ -493,7 +515,14 @@ impl NamesrvLink {
                     }
                     accepted.push(addr);
                 }
-                Ok(answer) => self.servers.has_refused(addr, &answer),
+                Ok(answer) => {
+                    if !self.was_registered() {
+                        let remark = answer.remark.clone().unwrap_or_default();
+                        self.first_registration
+                            .send_replace(FirstRegistration::Rejected { name_server: addr.clone(), remark });
+                    }
+                    self.servers.has_refused(addr, &answer);
+                }
                 Err(error) => self.servers.is_lost(&addr, &error),
             }
         }

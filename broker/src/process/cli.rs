@@ -9,9 +9,11 @@ use config::network_policy::Reach;
 use config::{BrokerSetup, LoadError, ProxySetup};
 use program::{Lines, Program, Signals};
 use structopt::StructOpt;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use web_console::Console;
 
+use crate::cluster::namesrv_link::FirstRegistration;
 use crate::process::args::{Args, expand_proxy_flag};
 use crate::process::check;
 use crate::process::reach;
@@ -134,21 +136,40 @@ async fn serve(setup: BrokerSetup, proxy: Option<ProxySetup>, output: &Lines) ->
     let console = console_settings(&setup)?.map(Console::start).transpose()?;
     let is_local = setup.reach == Reach::OwnMachine;
     let running = super::lifecycle::start_with_proxy(setup, proxy).await?;
-    program::announce(output, &boot_line(running.parts()));
-    if running.proxy_addresses().is_some() {
-        program::announce(output, &proxy_startup_line());
-    }
-    if is_local {
-        program::announce(output, &format!("{}\n", reach::OWN_MACHINE_NOTE));
-    }
-    console.iter().for_each(|console| output.print(console.announcement()));
-    let (running, ()) = running.run_until(signals.next()).await?;
+    let mut lines = vec![boot_line(running.parts())];
+    lines.extend(running.proxy_addresses().map(|_| proxy_startup_line()));
+    lines.extend(is_local.then(|| format!("{}\n", reach::OWN_MACHINE_NOTE)));
+    let registration = running.parts().link.first_registration();
+    let announce = async {
+        await_acceptance(registration, output).await;
+        lines.iter().for_each(|line| program::announce(output, line));
+        console.iter().for_each(|console| output.print(console.announcement()));
+        std::future::pending().await
+    };
+    let (running, ()) = running
+        .run_until(async {
+            tokio::select! { biased; () = announce => {}, () = signals.next() => {} }
+        })
+        .await?;
     // The broker would wait for the console's connections, as for any client's.
     drop(console);
     tracing::info!("stopping");
     let hurry = CancellationToken::new();
     signals.finish(running.stop_or_hurry(hurry.clone()), &hurry).await;
     Ok(())
+}
+
+/// Clients cannot find a broker that the name servers reject, so its start is no success until one of them accepts it.
+/// An unreachable name server delays nothing, as in Java.
+async fn await_acceptance(mut registration: watch::Receiver<FirstRegistration>, output: &Lines) {
+    let FirstRegistration::Rejected { name_server, remark } = registration.borrow().clone() else { return };
+    let remark = remark.replace(char::is_control, " ");
+    program::announce(
+        output,
+        &format!("The broker keeps trying to register. The name server {name_server} rejects it: {remark}\n"),
+    );
+    // The wait also ends when the broker restarts inside this process.
+    _ = registration.wait_for(|state| *state == FirstRegistration::Accepted).await;
 }
 
 /// The line that scripts of Java's proxy wait for.

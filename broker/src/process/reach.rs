@@ -1,8 +1,9 @@
 //! Decides whether anything says that other machines take part. Otherwise a broker serves only its own machine.
 
-use config::network_policy::{Reach, is_own_host};
-use config::setup::addresses;
-use config::{BrokerSetup, ClientAuth, Config, ProxySetup, environment};
+use std::net::IpAddr;
+
+use config::network_policy::Reach;
+use config::{BrokerRole, BrokerSetup, ClientAuth, Config, ProxySetup, environment};
 
 use crate::metadata::store_origin;
 
@@ -33,11 +34,8 @@ pub fn of_settings(setup: &BrokerSetup, proxy: Option<&ProxySetup>) -> Reach {
         setup.auth.authentication_enabled || broker.acl_enable || tls.need_client_auth != ClientAuth::None;
     let looks_up_servers = broker.fetch_namesrv_addr_by_address_server || broker.fetch_name_srv_addr_by_dns_lookup;
     let is_container = environment::variable(CONTAINER_VARIABLE).is_some_and(|value| !value.is_empty());
-    if is_stated || authenticates || looks_up_servers || is_container || names_other_machine(setup) {
-        Reach::Network
-    } else {
-        Reach::OwnMachine
-    }
+    let has_peers = looks_up_servers || names_network_address(setup) || expects_replicas(setup);
+    if is_stated || authenticates || is_container || has_peers { Reach::Network } else { Reach::OwnMachine }
 }
 
 /// As [`of_settings`], but a store whose clients are unknown keeps serving them.
@@ -45,13 +43,20 @@ pub fn of_settings_and_store(setup: &BrokerSetup, proxy: Option<&ProxySetup>) ->
     if store_origin::may_have_unknown_clients(&setup.store) { Reach::Network } else { of_settings(setup, proxy) }
 }
 
-fn names_other_machine(setup: &BrokerSetup) -> bool {
-    let broker = &setup.broker;
-    let controllers = broker.enable_controller_mode.then_some(broker.controller_addr.as_str());
-    let source = setup.shadow().and_then(|shadow| shadow.shadow_of);
-    let lists =
-        [broker.namesrv_addr.as_deref(), controllers, setup.store.ha_master_address.as_deref(), source.as_deref()];
-    lists.into_iter().flat_map(addresses).any(|address| !is_own_host(address))
+/// Other machines can use the same address for a server unless it is a loopback one, also if this machine has it.
+fn names_network_address(setup: &BrokerSetup) -> bool {
+    let is_loopback = |address: &String| {
+        let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host).trim_matches(['[', ']']);
+        let is_local = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
+        host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_local)
+    };
+    !setup.named_servers().iter().all(is_loopback)
+}
+
+fn expects_replicas(setup: &BrokerSetup) -> bool {
+    let store = &setup.store;
+    store.broker_role == BrokerRole::SyncMaster
+        || [store.in_sync_replicas, store.min_in_sync_replicas, store.total_replicas].iter().any(|count| *count > 1)
 }
 
 #[cfg(test)]
@@ -65,8 +70,11 @@ mod tests {
 
     #[test]
     fn each_sign_of_other_machines_opens_the_broker() {
-        for lines in ["namesrvAddr=", "namesrvAddr=localhost:9876;127.0.0.2:9876 brokerName=a metricsExporterType=PROM"]
-        {
+        for lines in [
+            "namesrvAddr=",
+            "namesrvAddr=localhost:9876;127.0.0.2:9876;[::1]:9876;0.0.0.0:9876 brokerName=a metricsExporterType=PROM",
+            "namesrvAddr= brokerRole=ASYNC_MASTER inSyncReplicas=1",
+        ] {
             assert_eq!(of_settings(&setup(lines), None), Reach::OwnMachine, "{lines}");
         }
         for lines in [
@@ -81,6 +89,10 @@ mod tests {
             "tls.directory=/tls",
             "namesrvAddr=localhost:9876;9.9.9.9:9876",
             "enableControllerMode=true controllerAddr=9.9.9.9:9878",
+            "namesrvAddr=this-machine:9876",
+            "namesrvAddr= brokerRole=SYNC_MASTER",
+            "namesrvAddr= inSyncReplicas=2",
+            "namesrvAddr= totalReplicas=2",
             "haMasterAddress=9.9.9.9:10912",
             "shadowOf=9.9.9.9:9876",
             "fetchNamesrvAddrByAddressServer=true",

@@ -156,7 +156,8 @@ impl Parts {
         let brokers = setup.protection.ha_addresses.clone();
         let tls = program::tls::open_with_peers(&setup.tls, setup.netty_client.use_tls, &setup.peers)?;
         let mut network_policy = NetworkPolicy::new(setup.reach, &setup.protection);
-        network_policy.add_advertised(identity.store_host.ip());
+        network_policy.trust(&identity.store_host.to_string());
+        setup.named_servers().iter().for_each(|server| network_policy.trust(server));
         let mut identity = Identity { signer, brokers, network_policy, tls: Some(tls), ..identity };
         let is_local = listen.ip().is_loopback() || setup.reach == Reach::OwnMachine;
         let access = if users.checks.are_on() || is_local { Access::Restricted } else { Access::Open };

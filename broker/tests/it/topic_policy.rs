@@ -145,7 +145,7 @@ async fn a_parked_pull_is_answered() {
 
 /// Starts a broker whose records [`age`] can change without making them corrupt.
 /// It has its own process, because the recorded stores of other tests make this one distrust its clock.
-async fn broker_without_hidden_crc() -> Cluster {
+async fn broker_without_hidden_checksum() -> Cluster {
     Cluster::builder().key("enabledAppendPropCRC", false).key("cleanResourceInterval", 1000).start().await
 }
 
@@ -169,7 +169,7 @@ fn age(root: &Path, millis: i64, messages: i64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_has_its_own_retention_time() {
-    let mut cluster = broker_without_hidden_crc().await;
+    let mut cluster = broker_without_hidden_checksum().await;
     let peer = cluster.client(0);
     must_set_topic(&peer, "Short", "+retention.hours=5").await;
     must_set_topic(&peer, "Other", "").await;
@@ -224,7 +224,7 @@ async fn a_topic_has_its_own_retention_time() {
 /// The cleaner applies the retention time without a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cleaner_moves_the_lowest_offset() {
-    let mut cluster = broker_without_hidden_crc().await;
+    let mut cluster = broker_without_hidden_checksum().await;
     let peer = cluster.client(0);
     must_set_topic(&peer, "Short", "+retention.hours=1").await;
     for number in 0..5 {

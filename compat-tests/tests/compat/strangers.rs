@@ -83,6 +83,15 @@ impl Machine {
     }
 }
 
+/// Starts a broker on this side, which registers with the servers' name server. It does not wait for the broker.
+fn spawn_outside_broker(keys: &str) -> (LoggedProcess, Scratch) {
+    let scratch = Scratch::new();
+    std::fs::write(scratch.join("broker.conf"), format!("{BROKER_KEYS}\nstorePathRootDir=store\n{keys}")).unwrap();
+    let mut command = Command::new(binary("mqbroker"));
+    command.args(["-n", "10.1.0.1:9876", "-c", "broker.conf"]).current_dir(scratch.path());
+    (LoggedProcess::start("outside broker", command, &scratch.join("log")), scratch)
+}
+
 /// Makes new connections come from `source`. Returns a function that gives the address of a server's port.
 fn come_from((source, server): (&str, &str)) -> impl Fn(u16) -> SocketAddr + use<> {
     output(Command::new("ip").args(["route", "replace", server, "dev", "wire", "src", source]));
@@ -207,7 +216,7 @@ async fn denials(at: impl Fn(u16) -> SocketAddr) -> Vec<Option<String>> {
     let request = |code| requests::request(code, &[]);
     let mut denials = Vec::new();
     for (port, request) in [
-        (BROKER_PORT, requests::create_topic("Made", 1)),
+        (BROKER_PORT, requests::create_topic("Made", 16)),
         (BROKER_PORT, request(RequestCode::UPDATE_BROKER_CONFIG)),
         (BROKER_PORT, request(RequestCode::GET_COMMIT_LOG_COPY)),
         (BROKER_PORT, request(RequestCode::AUTH_LIST_USER)),
@@ -259,15 +268,12 @@ fn a_public_address_uses_a_cluster_but_cannot_administer_register_or_replicate()
 
         // A broker and a tool at a public address print the line that they need.
         _ = come_from(PUBLIC[0]);
-        let scratch = Scratch::new();
-        let keys = "brokerRole=SLAVE\nbrokerId=1\nbrokerIP1=203.0.113.9\nhaMasterAddress=10.1.0.1:10912\nstorePathRootDir=store";
-        std::fs::write(scratch.path().join("slave.conf"), format!("{BROKER_KEYS}\n{keys}")).unwrap();
-        let mut command = Command::new(binary("mqbroker"));
-        command.args(["-n", "10.1.0.1:9876", "-c", "slave.conf"]).current_dir(scratch.path());
-        let mut slave = LoggedProcess::start("slave", command, &scratch.path().join("log"));
-        slave.wait_for_output("haAddresses=default,203.0.113.9");
+        let keys = "brokerRole=SLAVE\nbrokerId=1\nbrokerIP1=203.0.113.9\nhaMasterAddress=10.1.0.1:10912";
+        let (mut slave, _files) = spawn_outside_broker(keys);
+        slave.wait_for_output("rejects it: 203.0.113.9 is a public address");
+        assert!(slave.log().contains("haAddresses=default,203.0.113.9") && !slave.log().contains("success"));
         slave.kill();
-        let arguments = "updateTopic -n 10.1.0.1:9876 -c DefaultCluster -t Tool".split(' ');
+        let arguments = "updateTopic -n 10.1.0.1:9876 -c DefaultCluster -t Tool -r 16 -w 16".split(' ');
         let tool = Command::new(binary("mqadmin")).args(arguments).output().unwrap();
         assert!(String::from_utf8_lossy(&tool.stderr).contains("adminAddresses=default,203.0.113.9"), "{tool:?}");
 
@@ -277,6 +283,107 @@ fn a_public_address_uses_a_cluster_but_cannot_administer_register_or_replicate()
             assert!(denials(come_from(peer)).await.iter().all(|denial| denial.is_none() == is_allowed), "{peer:?}");
             assert_eq!(sends_log(come_from(peer)(REPLICATION_PORT)).await, is_allowed, "{peer:?}");
         }
+    });
+}
+
+#[test]
+fn a_public_address_creates_only_topics_that_a_send_could_create() {
+    with_machine(async |machine| {
+        let _name_server = machine.start("mqnamesrv", "", "");
+        let start = |keys| machine.start("mqbroker", "-n 10.1.0.1:9876 -c FILE", &format!("{BROKER_KEYS}\n{keys}"));
+        let mut broker = start("");
+        let fifo = requests::create_topic("Fifo", 1).field("attributes", "+message.type=FIFO");
+        TestClient::new(come_from(PRIVATE[0])(BROKER_PORT)).ok(fifo).await;
+        let at = come_from(PUBLIC[0])(BROKER_PORT);
+        let with = |name, value| requests::set(requests::create_topic("Other", 4), name, value);
+        for (request, is_allowed) in [
+            (requests::create_topic("New", 8), true),
+            (requests::create_topic("New", 8), true),
+            (requests::create_topic("Fifo", 1), true),
+            (requests::create_topic("New", 4), false),
+            (requests::create_topic("Fifo", 2), false),
+            (requests::create_topic("Other", 9), false),
+            (requests::create_topic("SCHEDULE_TOPIC_XXXX", 4), false),
+            (with("perm", "7"), false),
+            (with("readQueueNums", "1"), false),
+            (with("order", "true"), false),
+            (with("attributes", "+retention.hours=1"), false),
+        ] {
+            assert_eq!(denial(at, request.clone()).await.is_none(), is_allowed, "{:?}", request.fields);
+        }
+        assert!(TestClient::new(come_from(PUBLIC[0])(NAME_SERVER_PORT)).route("New").await.is_some());
+        for keys in ["autoCreateTopicEnable=false", "adminAddresses=10.2.0.2"] {
+            broker.terminate(LIMIT);
+            broker = start(keys);
+            assert!(denial(at, requests::create_topic("Other", 4)).await.is_some(), "{keys}");
+        }
+    });
+}
+
+/// Returns whether a request succeeds after a PROXY header of version 1 that names a client.
+async fn succeeds_for(client: &str, address: SocketAddr, request: remoting::Command) -> bool {
+    let connection = TestClient::connect(address).await;
+    connection.write_raw(format!("PROXY TCP4 {client} {} 40000 {}\r\n", address.ip(), address.port()).as_bytes()).await;
+    connection.call(request).await.code == 0
+}
+
+#[test]
+fn neither_a_load_balancer_nor_a_shared_subnet_makes_a_stranger_private() {
+    with_machine(async |machine| {
+        let script = "ip -n servers address add 198.51.100.7/24 dev eth0
+            ip address add 198.51.100.200/24 dev wire
+            ip address add 198.51.100.201/24 dev wire";
+        output(Command::new("sh").args(["-ec", script]));
+        let _name_server = machine.start("mqnamesrv", "", "");
+        let _broker = machine.start("mqbroker", "-n 127.0.0.1:9876;198.51.100.201:9876 -c FILE", BROKER_KEYS);
+        let entry = requests::request(RequestCode::PUT_KV_CONFIG, &[("namespace", "n"), ("key", "k"), ("value", "v")]);
+        let changes = [(BROKER_PORT, requests::delete_topic("T")), (NAME_SERVER_PORT, entry)];
+        for (port, change) in &changes {
+            for (source, client, is_allowed) in
+                [(PRIVATE[0], "10.3.0.3", true), (PRIVATE[0], PUBLIC[0].0, false), (PUBLIC[0], "10.3.0.3", false)]
+            {
+                assert_eq!(
+                    succeeds_for(client, come_from(source)(*port), change.clone()).await,
+                    is_allowed,
+                    "{client}"
+                );
+            }
+            assert!(denial(come_from(("198.51.100.200", "198.51.100.7"))(*port), change.clone()).await.is_some());
+        }
+        let send = requests::message("T", 0, "", "m");
+        assert!(succeeds_for(PUBLIC[0].0, come_from(PRIVATE[0])(BROKER_PORT), send).await);
+        // The broker's settings name this machine.
+        assert_eq!(
+            denial(come_from(("198.51.100.201", "198.51.100.7"))(BROKER_PORT), changes[0].1.clone()).await,
+            None
+        );
+    });
+}
+
+#[test]
+fn a_rejected_broker_reports_success_once_a_name_server_accepts_it() {
+    with_machine(async |machine| {
+        let mut name_server = machine.start("mqnamesrv", "", "");
+        _ = come_from(PUBLIC[0]);
+        let (mut broker, _files) = spawn_outside_broker("");
+        broker.wait_for_output("The broker keeps trying to register");
+        name_server.terminate(LIMIT);
+        assert!(!broker.log().contains("success"), "{}", broker.log());
+        let _name_server = machine.start("mqnamesrv", "-c FILE", "haAddresses=default,203.0.113.9");
+        broker.wait_for_output("boot success");
+    });
+}
+
+#[test]
+fn doctor_reports_a_closed_broker_in_a_cluster_with_another_machine() {
+    with_machine(async |machine| {
+        let _name_server = machine.start("mqnamesrv", "", "");
+        let _closed = machine.start("mqbroker", "-n localhost:9876 -c FILE", BROKER_KEYS);
+        let doctor = || machine.command("mqadmin", "doctor -n localhost:9876 --json").output().unwrap().stdout;
+        assert!(!String::from_utf8_lossy(&doctor()).contains("closed-broker"));
+        let (mut other, _files) = spawn_outside_broker("brokerName=bk2\nbrokerIP1=10.1.0.2");
+        other.wait_for_output("boot success");
+        assert_eq!(String::from_utf8_lossy(&doctor()).matches("closed-broker").count(), 1);
     });
 }
 

@@ -17,13 +17,11 @@ mod sync_state_data;
 
 use std::sync::Arc;
 
-use config::network_policy::Reach;
-use config::{LiveFile, ProtectionConfig};
+use config::LiveFile;
 use program::requests;
 use program::senders::{self, Guard, Sender};
 use remoting::body::fastjson;
 use remoting::server::{Outcome, Router};
-use remoting::tls::Tls;
 use remoting::{Reply, ResponseCode};
 use serde::Serialize;
 
@@ -70,14 +68,14 @@ const OWN_ROUTES: &[Route] =
     &[import_groups::ROUTE, change_members::ROUTE, restore_group::REPORT, restore_group::RESTORE];
 
 /// Creates all handlers, and adds those of the messages between controllers.
-pub(crate) fn router(services: &Services, protection: &ProtectionConfig, reach: Reach, tls: Option<&Tls>) -> Router {
+pub(crate) fn router(services: &Services) -> Router {
     let mut router = Router::new();
     router.set_timed(metrics::is_on(&services.elections.config.load()));
     let all = || ROUTES.iter().chain(OWN_ROUTES);
     all().for_each(|route| route.add(&mut router, services, &services.settings));
     services.elections.groups.node().register(&mut router);
     let members = raft::CODES.iter().map(|code| (*code, Sender::Broker));
-    senders::restrict(&mut router, protection, reach, tls, all().map(Route::allowed).chain(members));
+    senders::restrict(&mut router, services.guard.clone(), all().map(Route::allowed).chain(members));
     router
 }
 

@@ -34,12 +34,6 @@ impl Network {
         }
     }
 
-    /// Returns the network of an interface.
-    pub(crate) fn with_netmask(address: IpAddr, netmask: IpAddr) -> Network {
-        let subnet = ipnet::ip_mask_to_prefix(netmask).ok().and_then(|length| Network::new(address, length));
-        subnet.unwrap_or(Network::of_address(address))
-    }
-
     /// Whether an address belongs to it.
     pub fn contains(&self, address: IpAddr) -> bool {
         self.0.contains(&mapped(address))

@@ -6,7 +6,7 @@ mod machine;
 mod tests;
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 use thiserror::Error;
 
@@ -28,12 +28,19 @@ pub enum Reach {
 pub struct Peer {
     pub remote: SocketAddr,
     pub local: SocketAddr,
+    /// The client that a PROXY header names. Anybody can send such a header, so it can only lower the trust.
+    pub proxied: Option<IpAddr>,
 }
 
 impl Peer {
+    /// Returns a peer without a PROXY header.
+    pub fn new(remote: SocketAddr, local: SocketAddr) -> Peer {
+        Peer { remote, local, proxied: None }
+    }
+
     /// Returns a peer of which only the address is known.
     pub fn at(address: IpAddr) -> Peer {
-        Peer { remote: (address, 0).into(), local: ([0, 0, 0, 0], 0).into() }
+        Peer::new((address, 0).into(), ([0, 0, 0, 0], 0).into())
     }
 }
 
@@ -42,7 +49,7 @@ impl Peer {
 pub enum Activity {
     /// It does what applications do, or reads metrics.
     Messaging,
-    /// It sends an admin request that changes nothing and reveals no secret.
+    /// It sends an admin request that reveals no secret, and changes nothing that a send could not.
     Inspection,
     /// It sends any other admin request.
     Administration,
@@ -108,25 +115,24 @@ pub struct NetworkPolicy {
     reach: Reach,
     admin_addresses: Addresses,
     ha_addresses: Addresses,
-    /// The addresses that the server advertises. Behind NAT, no interface has them.
-    advertised: Vec<IpAddr>,
+    /// The public addresses in the server's settings: those of other servers, and its own behind NAT.
+    named: Vec<IpAddr>,
 }
 
 impl NetworkPolicy {
     pub fn new(reach: Reach, allowlists: &ProtectionConfig) -> NetworkPolicy {
         let ProtectionConfig { admin_addresses, ha_addresses, .. } = allowlists.clone();
-        NetworkPolicy { reach, admin_addresses, ha_addresses, advertised: Vec::new() }
+        NetworkPolicy { reach, admin_addresses, ha_addresses, named: Vec::new() }
     }
 
     pub fn reach(&self) -> Reach {
         self.reach
     }
 
-    /// Trusts an address that the server advertises like a private one.
-    pub fn add_advertised(&mut self, address: IpAddr) {
-        if !is_private(address) && !self.advertised.contains(&address) {
-            self.advertised.push(address);
-        }
+    /// Trusts the machine at a `HOST:PORT` of the server's settings like a private one. A name is resolved only now.
+    pub fn trust(&mut self, host_and_port: &str) {
+        let resolved = crate::resolvable(host_and_port).to_socket_addrs().into_iter().flatten();
+        self.named.extend(resolved.map(|address| address.ip().to_canonical()).filter(|address| !is_private(*address)));
     }
 
     /// Returns the reason if a peer may not do this. No connection is opened.
@@ -151,19 +157,19 @@ impl NetworkPolicy {
         match (activity, credentials) {
             (Activity::Inspection, _) | (_, Credentials::Verified) => Ok(()),
             (_, Credentials::Missing) => Err(Denial::Unauthenticated { address }),
-            (_, Credentials::NotRequired) if self.is_nearby(peer) => Ok(()),
+            (_, Credentials::NotRequired) if self.is_nearby(peer) => {
+                peer.proxied.map_or(Ok(()), |client| self.check(Peer::at(client), activity, credentials))
+            }
             // A new line would replace the entries, and a stranger must not see them.
             (_, Credentials::NotRequired) if allowlist.has_entries() => Err(Denial::NotListed { key, address }),
             (_, Credentials::NotRequired) => Err(Denial::PublicAddress { key, address }),
         }
     }
 
-    /// Whether a peer is on a private network, on a subnet of this machine, or on this machine.
+    /// Whether a peer is on a private network, on a machine that the settings name, or on this machine. A public subnet of
+    /// this machine does not count, because hosters put many customers into one.
     fn is_nearby(&self, peer: Peer) -> bool {
         let address = peer.remote.ip().to_canonical();
-        is_private(address)
-            || self.advertised.contains(&address)
-            || machine::is_in_own_subnet(address)
-            || machine::is_own(peer)
+        is_private(address) || self.named.contains(&address) || machine::is_own(peer)
     }
 }

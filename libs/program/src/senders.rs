@@ -41,18 +41,9 @@ pub enum Sender {
     BrokerOrAdmin,
 }
 
-/// Rejects the requests that the network policy does not allow, and requires certificates if `tls` authenticates peers.
-/// `senders` has every request of the router.
-pub fn restrict(
-    router: &mut Router,
-    protection: &ProtectionConfig,
-    reach: Reach,
-    tls: Option<&Tls>,
-    senders: impl IntoIterator<Item = (RequestCode, Sender)>,
-) {
+/// Rejects the requests that the guard does not admit. `senders` has every request of the router.
+pub fn restrict(router: &mut Router, guard: Guard, senders: impl IntoIterator<Item = (RequestCode, Sender)>) {
     let senders: HashMap<i32, Sender> = senders.into_iter().map(|(code, sender)| (code.0, sender)).collect();
-    let check = peer_check(tls, reach, &[&protection.ha_addresses, &protection.admin_addresses]);
-    let guard = Guard::new(protection, reach, tls);
     let reports = TlsReports::default();
     router.set_gate(move |conn, request| {
         let code = RequestCode(request.code);
@@ -68,7 +59,7 @@ pub fn restrict(
         {
             reports.record(conn.peer().ip(), &reporter.to_cow(), &error.to_cow(), Instant::now());
         }
-        Some(tls_status(&reports).field(PEER_CHECK_ENTRY, check).into())
+        Some(tls_status(&reports).field(PEER_CHECK_ENTRY, guard.peer_check).into())
     });
 }
 
@@ -77,12 +68,20 @@ pub fn restrict(
 pub struct Guard {
     policy: NetworkPolicy,
     needs_certificate: bool,
+    /// The value of [`PEER_CHECK_ENTRY`].
+    peer_check: &'static str,
 }
 
 impl Guard {
     pub fn new(protection: &ProtectionConfig, reach: Reach, tls: Option<&Tls>) -> Guard {
         let needs_certificate = tls.is_some_and(Tls::authenticates_peers);
-        Guard { policy: NetworkPolicy::new(reach, protection), needs_certificate }
+        let peer_check = peer_check(tls, reach, &[&protection.ha_addresses, &protection.admin_addresses]);
+        Guard { policy: NetworkPolicy::new(reach, protection), needs_certificate, peer_check }
+    }
+
+    /// See [`NetworkPolicy::trust`].
+    pub fn trust(&mut self, host_and_port: &str) {
+        self.policy.trust(host_and_port);
     }
 
     /// Returns the response if the connection may not send a request of this sender. The audit log gets the rejection.
@@ -112,10 +111,11 @@ impl Guard {
     }
 }
 
-/// Returns the ends of a connection. A PROXY header does not count, because anybody can send one.
+/// Returns the ends of a connection.
 #[inline]
 pub fn peer_of(conn: &ConnHandle) -> Peer {
-    Peer { remote: conn.peer(), local: conn.local() }
+    let proxied = Some(conn.client().ip()).filter(|client| *client != conn.peer().ip());
+    Peer { remote: conn.peer(), local: conn.local(), proxied }
 }
 
 /// Writes a rejection to the audit log, and returns its response.

@@ -16,13 +16,11 @@ mod write_perm;
 use std::sync::Arc;
 use std::time::Instant;
 
-use config::network_policy::Reach;
-use config::{Live, LiveFile, NamesrvConfig, ProtectionConfig};
+use config::{Live, LiveFile, NamesrvConfig};
 use program::requests;
-use program::senders::{self, Sender};
+use program::senders::{self, Guard, Sender};
 use remoting::body::fastjson;
 use remoting::server::Router;
-use remoting::tls::Tls;
 use remoting::{Reply, ResponseCode};
 use serde::Serialize;
 
@@ -76,11 +74,11 @@ pub const ROUTES: &[Route] = &[
     namesrv_config::GET,
 ];
 
-/// Creates all handlers. The other arguments say from where requests are taken.
-pub(crate) fn router(services: &Services, protection: &ProtectionConfig, reach: Reach, tls: Option<&Tls>) -> Router {
+/// Creates all handlers. The guard says from where requests are taken.
+pub(crate) fn router(services: &Services, guard: Guard) -> Router {
     let mut router = Router::new();
     ROUTES.iter().for_each(|route| route.add(&mut router, services, &services.settings));
-    senders::restrict(&mut router, protection, reach, tls, ROUTES.iter().map(Route::allowed));
+    senders::restrict(&mut router, guard, ROUTES.iter().map(Route::allowed));
     router
 }
 

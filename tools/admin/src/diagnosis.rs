@@ -350,6 +350,8 @@ causes! {
     FailingDownloads = "failing-downloads", "Failing downloads";
     /// An advertised address is missing, belongs to several brokers, or is a load balancer that does not respond.
     WrongAdvertisedAddress = "wrong-advertised-address", "Wrong advertised address";
+    /// A broker serves only its own machine, although its cluster has other machines.
+    ClosedBroker = "closed-broker", "Closed broker";
     /// The broker is a read-only shadow. That is a warning only while it lags.
     Shadow = "shadow", "Shadow";
     /// Pull consumers read messages, but have not committed an offset for a long time.

@@ -5,7 +5,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -60,7 +59,7 @@ impl NamesrvLink {
 
     /// The name servers of `addresses` with which the broker registers now. At its start that is all of them.
     pub(super) async fn after_master<'a>(&self, addresses: &'a [String]) -> Cow<'a, [String]> {
-        if self.tables.identity.role.registered_id() == 0 || !self.was_registered.load(Ordering::SeqCst) {
+        if self.tables.identity.role.registered_id() == 0 || !self.was_registered() {
             return addresses.into();
         }
         self.await_successor(addresses).await;

@@ -57,7 +57,7 @@ impl Guard {
 
     /// Applies the network policy to a new connection.
     pub(super) fn admit(&self, peer: grpc::Peer) -> Result<(), Error> {
-        let ends = network_policy::Peer { remote: peer.socket, local: peer.local };
+        let ends = network_policy::Peer::new(peer.socket, peer.local);
         self.network_policy.check(ends, Activity::Messaging, network_policy::Credentials::NotRequired).map_err(|denial| {
             tracing::info!(target: "audit::denied", address = %peer.socket.ip(), %denial, "a gRPC connection was refused");
             Error::new(Code::Forbidden, denial.to_string())

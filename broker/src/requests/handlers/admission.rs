@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use config::network_policy::{Activity, Credentials};
 use program::senders;
+use remoting::header::{CreateTopic, Header};
 use remoting::server::{ConnHandle, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
 
@@ -16,6 +17,7 @@ use crate::access::authorization::Rejection;
 use crate::access::quotas::Exceeded;
 use crate::access::users::Users;
 use crate::base::identity::Identity;
+use crate::metadata::tables::topics::TopicTable;
 use crate::wiring::parts::Parts;
 
 const CONTROLLER_REQUESTS: [RequestCode; 2] = [RequestCode::NOTIFY_BROKER_ROLE_CHANGED, RequestCode::GET_REPLICA_STATE];
@@ -24,6 +26,7 @@ const CONTROLLER_REQUESTS: [RequestCode; 2] = [RequestCode::NOTIFY_BROKER_ROLE_C
 pub(super) struct Admission {
     identity: Arc<Identity>,
     users: Arc<Users>,
+    topics: Arc<TopicTable>,
     /// The admin requests, sorted by code.
     activities: Vec<(i32, Activity)>,
     gate: Gate,
@@ -38,6 +41,7 @@ impl Admission {
         Admission {
             identity: parts.tables.identity.clone(),
             users: parts.users.clone(),
+            topics: parts.tables.topics.clone(),
             activities,
             gate: Gate::new(parts),
         }
@@ -53,13 +57,24 @@ impl Admission {
             Ok(at) if !is_from_controller => (self.activities[at].1, self.credentials(conn, request)),
             _ => (Activity::Messaging, Credentials::NotRequired),
         };
-        if let Err(denial) = self.identity.network_policy.check(senders::peer_of(conn), activity, credentials) {
+        let check = |activity| self.identity.network_policy.check(senders::peer_of(conn), activity, credentials);
+        if let Err(denial) = check(activity)
+            && !(self.creates_topic_like_a_send(request) && check(Activity::Inspection).is_ok())
+        {
             return Some(senders::reject(conn, code, denial.to_string()).into());
         }
         if is_from_controller {
             return None;
         }
         self.gate.check(conn, request).err().map(|rejection| respond_to_rejection(conn, request, rejection))
+    }
+
+    /// Applications create their topics at each start. A replica decides this too, because its master sees only the replica.
+    #[cold]
+    fn creates_topic_like_a_send(&self, request: &Request<'_>) -> bool {
+        let topic = || admin::requested_topic(CreateTopic::read(&request.fields).ok()?).ok();
+        request.code == RequestCode::UPDATE_AND_CREATE_TOPIC.0
+            && topic().is_some_and(|topic| self.topics.is_within_reach_of_send(&topic))
     }
 
     /// The gate verifies the signature afterwards.

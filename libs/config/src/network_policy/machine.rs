@@ -1,4 +1,4 @@
-//! Recognizes this machine and its subnets.
+//! Recognizes this machine.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::LazyLock;
@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use platform::OutgoingConnection;
 
 use super::Peer;
-use crate::addresses::Network;
 
 /// Strangers can make a server ask the kernel only this often.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,7 +18,7 @@ static MACHINE: LazyLock<Mutex<Machine>> = LazyLock::new(Mutex::default);
 
 #[derive(Default)]
 struct Machine {
-    interfaces: Cached<(IpAddr, Network)>,
+    interfaces: Cached<IpAddr>,
     connections: Cached<OutgoingConnection>,
     /// The addresses that NAT has given to connections of this machine.
     translated: Vec<IpAddr>,
@@ -51,8 +50,7 @@ pub(super) fn is_own(peer: Peer) -> bool {
 impl Machine {
     fn has_connected(&mut self, peer: Peer) -> bool {
         let address = peer.remote.ip().to_canonical();
-        if self.translated.contains(&address) || self.interfaces.get(interfaces).iter().any(|(own, _)| *own == address)
-        {
+        if self.translated.contains(&address) || self.interfaces.get(interfaces).contains(&address) {
             return true;
         }
         // A program that dials the public address of its cloud machine arrives from that address, with its own port.
@@ -64,28 +62,21 @@ impl Machine {
     }
 }
 
-/// Whether an address is in the subnet of an interface.
-pub(super) fn is_in_own_subnet(address: IpAddr) -> bool {
-    MACHINE.lock().interfaces.get(interfaces).iter().any(|(_, subnet)| subnet.contains(address))
-}
-
 /// Whether the host of `HOST:PORT` resolves only to addresses of this machine.
 pub fn is_own_host(host_and_port: &str) -> bool {
     let interfaces = interfaces();
-    let is_own = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified() || interfaces.iter().any(|(own, _)| *own == ip);
+    let is_own = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified() || interfaces.contains(&ip);
     crate::resolvable(host_and_port)
         .to_socket_addrs()
         .is_ok_and(|mut addresses| addresses.all(|address| is_own(address.ip())))
 }
 
-fn interfaces() -> Vec<(IpAddr, Network)> {
+fn interfaces() -> Vec<IpAddr> {
     let ip = |address: Option<SockaddrStorage>| {
         let ipv4 = address?.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
         ipv4.or_else(|| address?.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
     };
-    let interfaces = getifaddrs().into_iter().flatten();
-    let pairs = interfaces.filter_map(|interface| ip(interface.address).zip(ip(interface.netmask)));
-    pairs.map(|(address, netmask)| (address, Network::with_netmask(address, netmask))).collect()
+    getifaddrs().into_iter().flatten().filter_map(|interface| ip(interface.address)).collect()
 }
 
 #[cfg(test)]
@@ -97,21 +88,11 @@ mod tests {
         let outgoing = OutgoingConnection { source_port: 40_000, destination: "9.9.9.9:9876".parse().unwrap() };
         let never_stale = Instant::now() + Duration::from_secs(3600);
         let mut machine = Machine { connections: Cached(Some((never_stale, vec![outgoing]))), ..Machine::default() };
-        let peer = |remote: &str, port| Peer { remote: remote.parse().unwrap(), local: ([10, 0, 0, 1], port).into() };
+        let peer = |remote: &str, port| Peer::new(remote.parse().unwrap(), ([10, 0, 0, 1], port).into());
         for stranger in [peer("9.9.9.8:40000", 9876), peer("9.9.9.9:40001", 9876), peer("9.9.9.9:40000", 9878)] {
             assert!(!machine.has_connected(stranger), "{stranger:?}");
         }
         assert!(machine.has_connected(peer("9.9.9.9:40000", 9876)));
         assert!(machine.has_connected(peer("9.9.9.9:40001", 9876)), "the address is remembered");
-    }
-
-    #[test]
-    fn a_netmask_gives_the_subnet_of_an_interface() {
-        for (address, netmask, text) in
-            [("9.9.9.9", "255.255.240.0", "9.9.0.0/20"), ("2001:db8::5", "ffff:ffff:ffff:ffff::", "2001:db8::/64")]
-        {
-            let subnet = Network::with_netmask(address.parse().unwrap(), netmask.parse().unwrap());
-            assert_eq!(Some(subnet), Network::parse(text));
-        }
     }
 }

@@ -63,16 +63,49 @@ fn a_stated_allowlist_decides_alone() {
 #[test]
 fn the_line_of_a_denial_adds_the_address_and_locks_nobody_out() {
     let mut open = policy(Reach::Network, "");
-    open.add_advertised("8.8.4.4".parse().unwrap());
+    open.trust("8.8.4.4:10911");
     for (public, activity) in PUBLIC_PEERS.into_iter().flat_map(|it| [(it, Administration), (it, Replication)]) {
         let peer = |address: &str| Peer::at(address.parse().unwrap());
         let denial = open.check(peer(public), activity, NotRequired).unwrap_err().to_string();
         let mut corrected = policy(Reach::Network, denial.rsplit(' ').next().unwrap());
-        corrected.add_advertised("8.8.4.4".parse().unwrap());
+        corrected.trust("8.8.4.4:10911");
         for address in PRIVATE_PEERS.into_iter().chain([public, "127.0.0.1", "8.8.4.4"]) {
             assert_eq!(corrected.check(peer(address), activity, NotRequired), Ok(()), "{denial}");
         }
         let next = corrected.check(peer("9.9.9.8"), activity, NotRequired).unwrap_err().to_string();
         assert!(next.contains("add the address to that key"), "{next}");
     }
+}
+
+#[test]
+fn a_proxy_header_only_lowers_the_trust() {
+    for (lines, socket, client, is_allowed) in [
+        ("", "10.0.0.1", "10.0.0.2", true),
+        ("", "10.0.0.1", "9.9.9.9", false),
+        ("", "127.0.0.1", "::ffff:9.9.9.9", false),
+        ("", "9.9.9.9", "10.0.0.2", false),
+        ("", "9.9.9.9", "127.0.0.1", false),
+        ("adminAddresses=default,9.9.9.9 haAddresses=default,9.9.9.9", "10.0.0.1", "9.9.9.9", true),
+        ("adminAddresses=default,9.9.9.9 haAddresses=default,9.9.9.9", "9.9.9.8", "9.9.9.9", false),
+        ("adminAddresses=10.0.0.2 haAddresses=10.0.0.2", "10.0.0.1", "10.0.0.2", false),
+        ("adminAddresses=10.0.0.1 haAddresses=10.0.0.1", "10.0.0.1", "9.9.9.9", true),
+    ] {
+        let peer = Peer { proxied: Some(client.parse().unwrap()), ..Peer::at(socket.parse().unwrap()) };
+        let check = |activity| policy(Reach::Network, lines).check(peer, activity, NotRequired).is_ok();
+        assert_eq!(
+            [Messaging, Administration, Replication].map(check),
+            [true, is_allowed, is_allowed],
+            "{peer:?} {lines}"
+        );
+    }
+}
+
+#[test]
+fn a_machine_that_the_settings_name_counts_as_private() {
+    let mut open = policy(Reach::Network, "");
+    ["9.9.9.9:9876", "[2001:db8:77::7]:9878", "no port"].into_iter().for_each(|address| open.trust(address));
+    for named in ["9.9.9.9", "::ffff:9.9.9.9", "2001:db8:77::7"] {
+        assert_eq!([NotRequired, Missing].map(|it| allowed(&open, named, it)), ["miar", "mi"], "{named}");
+    }
+    assert_eq!(allowed(&open, "9.9.9.8", NotRequired), "mi");
 }

@@ -98,6 +98,16 @@ impl Default for BrokerSetup {
 }
 
 impl BrokerSetup {
+    /// Returns the `HOST:PORT` of each name server, controller and master that the settings name.
+    pub fn named_servers(&self) -> Vec<String> {
+        let broker = &self.broker;
+        let controllers = broker.enable_controller_mode.then_some(broker.controller_addr.as_str());
+        let source = self.shadow().and_then(|shadow| shadow.shadow_of);
+        let lists =
+            [broker.namesrv_addr.as_deref(), controllers, self.store.ha_master_address.as_deref(), source.as_deref()];
+        lists.into_iter().flat_map(super::addresses).map(str::to_owned).collect()
+    }
+
     /// Returns the defaults, changed by the file at `path` if there is one. The caller logs the warnings,
     /// applies its command line, and then calls [`complete`](Self::complete).
     pub fn read(path: Option<&Path>) -> Result<(Self, Vec<Warning>), LoadError> {

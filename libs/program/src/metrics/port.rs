@@ -120,7 +120,7 @@ async fn serve<S: Exported>(
             Some(_) = connections.join_next() => {}
             (stream, remote) = accept(&listener, Priority::High), if connections.len() < MAX_CONNECTIONS => {
                 let Ok(local) = stream.local_addr() else { continue };
-                let denial = policy.check(Peer { remote, local }, Activity::Messaging, Credentials::NotRequired).err();
+                let denial = policy.check(Peer::new(remote, local), Activity::Messaging, Credentials::NotRequired).err();
                 let answer = answer(stream, denial, exported.get().cloned(), scrapes.clone());
                 connections.spawn(tokio::time::timeout(TIME_LIMIT, answer));
             }

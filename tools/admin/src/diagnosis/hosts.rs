@@ -1,10 +1,11 @@
-//! Finds brokers that still respond although the disk, the network or the clock of their host is faulty, and
-//! controllers that do not respond.
+//! Finds brokers that still respond although the disk, the network or the clock of their host is faulty, brokers that
+//! serve no other host, and controllers that do not respond.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use remoting::body::controllers::ControllerState;
-use remoting::body::diagnostics::{CONTROLLER_OUTAGE_ENTRY, FENCED_ENTRY, SLOW_REPLICAS_ENTRY};
+use remoting::body::diagnostics::{CONTROLLER_OUTAGE_ENTRY, FENCED_ENTRY, PEER_CHECK_ENTRY, SLOW_REPLICAS_ENTRY};
 use remoting::header::{DISK_SLOW, DISK_STALLED};
 
 use super::cluster::about;
@@ -21,7 +22,8 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let median = 0.clamp(offsets[(offsets.len() - 1) / 2], offsets[offsets.len() / 2]);
     let of_broker = |broker| [slow_disk(broker), fenced(broker), slow_replicas(broker), clock_skew(broker, median)];
     let of_brokers = snapshot.brokers.iter().flat_map(of_broker).flatten();
-    of_brokers.chain(no_quorum(snapshot)).chain(unreachable_controllers(snapshot)).collect()
+    let closed = snapshot.brokers.iter().filter_map(|broker| closed_broker(broker, snapshot));
+    of_brokers.chain(closed).chain(no_quorum(snapshot)).chain(unreachable_controllers(snapshot)).collect()
 }
 
 fn clock_offset(broker: &BrokerState) -> Option<i64> {
@@ -67,6 +69,24 @@ fn clock_skew(broker: &BrokerState, median: i64) -> Option<Finding> {
     let summary = format!("Its clock is {} {direction} {reference}.", duration(skew));
     let advice = "Synchronize the clocks with NTP. Scheduled messages and retention follow the master's clock.";
     Some(about(broker, Cause::ClockSkew, Severity::Warning, summary).advice(advice))
+}
+
+/// Only a check on the broker's own machine gets a response, so other machines see an unreachable broker instead.
+fn closed_broker(broker: &BrokerState, snapshot: &Snapshot) -> Option<Finding> {
+    let is_closed = |broker: &BrokerState| broker.runtime_entry(PEER_CHECK_ENTRY) == Some("machine");
+    is_closed(broker).then_some(())?;
+    let host = |broker: &BrokerState| broker.address.parse::<SocketAddr>().ok().map(|address| address.ip());
+    let is_elsewhere = |other: &&BrokerState| {
+        !is_closed(other) && host(other).is_some_and(|ip| !ip.is_loopback() && Some(ip) != host(broker))
+    };
+    let elsewhere = snapshot.brokers.iter().filter(is_elsewhere);
+    let evidence = Vec::from_iter(elsewhere.map(|it| format!("{} of {} is on another machine.", it.address, it.name)));
+    let summary = "It serves only its own machine, so the clients and replicas on other machines cannot use it.";
+    (!evidence.is_empty()).then(|| {
+        about(broker, Cause::ClosedBroker, Severity::Critical, summary)
+            .evidence(evidence)
+            .advice("Add bindAddress=0.0.0.0 to its broker.conf, and restart it.")
+    })
 }
 
 fn no_quorum(snapshot: &Snapshot) -> Option<Finding> {

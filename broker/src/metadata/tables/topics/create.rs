@@ -1,5 +1,6 @@
 //! Creates topics that do not exist when they are needed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use remoting::body::topic::TopicConfig;
@@ -8,6 +9,7 @@ use thiserror::Error;
 use super::{PERM_INHERIT, PERM_READ, PERM_WRITE, Topic, TopicTable, Topics, perm_text};
 use crate::base::limits;
 use crate::base::names;
+use crate::metadata::tables::replicated::Contents;
 
 /// Why a topic is not created automatically.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -53,30 +55,51 @@ impl TopicTable {
                 drop(topics);
                 return Ok(self.on_disk(topic));
             }
-            if topics.len() >= self.most_created || limits::check_new_topic(topics.len()).is_err() {
-                tracing::warn!(topic = name, topics = topics.len(), %remote, "the topic was not created: there are too many; delete unused ones, or create this one with mqadmin");
-                return Err(CreateError::TooMany(topics.len()));
-            }
-            let Some(default) = topics.get(default_topic) else {
-                tracing::warn!(topic = name, default_topic, %remote, "the topic was not created: its default topic does not exist");
-                return Err(CreateError::NoDefault(default_topic.to_owned()));
-            };
-            let is_built_in = default_topic == names::AUTO_CREATE_TOPIC || self.system.contains(default_topic);
-            let off = is_built_in && !self.config.load().auto_create_topic_enable;
-            if off || default.perm & PERM_INHERIT == 0 {
-                let perm = if off { PERM_READ | PERM_WRITE } else { default.perm };
-                tracing::warn!(topic = name, default_topic, perm, %remote, "the topic was not created: the permission of its default topic does not allow it; create the topic with mqadmin");
-                return Err(CreateError::NotInheritable { topic: default_topic.to_owned(), perm: perm_text(perm) });
-            }
-            let queues = client_queue_nums.min(default.write_queue_nums).max(0);
-            let mut topic = TopicConfig::new(name, queues, default.perm & !PERM_INHERIT);
-            topic.topic_sys_flag = sys_flag;
-            topic.topic_filter_type = default.topic_filter_type;
+            let topic = self.inherit(&topics, name, default_topic, client_queue_nums).inspect_err(|error| {
+                tracing::warn!(topic = name, %remote, "the topic was not created: {error}; create it with mqadmin");
+            })?;
+            let topic = TopicConfig { topic_sys_flag: sys_flag, ..topic };
             self.put(&mut topics, topic)
         };
         tracing::info!(topic = name, default_topic, queues = created.write_queue_nums, %remote, "a topic was created");
         self.changed(std::slice::from_ref(&created));
         Ok(created)
+    }
+
+    /// Whether a request for a topic with these settings does no more than a send could: the topic has them already, or
+    /// is missing and can inherit them.
+    pub(crate) fn is_within_reach_of_send(&self, wanted: &TopicConfig) -> bool {
+        let name = wanted.topic_name.as_str();
+        let topics = self.topics.read();
+        let result = match topics.get(name) {
+            // The attributes of a request are changes.
+            Some(topic) => Some(TopicConfig { attributes: BTreeMap::new(), ..topic.config().clone() }),
+            None if names::is_send_forbidden(name) => None,
+            None => self.inherit(&topics, name, names::AUTO_CREATE_TOPIC, wanted.write_queue_nums).ok(),
+        };
+        result.as_ref() == Some(wanted)
+    }
+
+    /// Returns the settings that a new topic gets from `default_topic`.
+    fn inherit(
+        &self,
+        topics: &Contents<Arc<Topic>>,
+        name: &str,
+        default_topic: &str,
+        queues: i32,
+    ) -> Result<TopicConfig, CreateError> {
+        if topics.len() >= self.most_created || limits::check_new_topic(topics.len()).is_err() {
+            return Err(CreateError::TooMany(topics.len()));
+        }
+        let default = topics.get(default_topic).ok_or_else(|| CreateError::NoDefault(default_topic.to_owned()))?;
+        let is_built_in = default_topic == names::AUTO_CREATE_TOPIC || self.system.contains(default_topic);
+        let off = is_built_in && !self.config.load().auto_create_topic_enable;
+        if off || default.perm & PERM_INHERIT == 0 {
+            let perm = if off { PERM_READ | PERM_WRITE } else { default.perm };
+            return Err(CreateError::NotInheritable { topic: default_topic.to_owned(), perm: perm_text(perm) });
+        }
+        let topic = TopicConfig::new(name, queues.min(default.write_queue_nums).max(0), default.perm & !PERM_INHERIT);
+        Ok(TopicConfig { topic_filter_type: default.topic_filter_type, ..topic })
     }
 
     /// The topic, created with these settings if it does not exist. Used for retry and dead letter topics. Of

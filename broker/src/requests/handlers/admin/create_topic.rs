@@ -65,24 +65,25 @@ impl Handler for CreateTopic {
 
     fn handle(&self, cx: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         tracing::info!(topic = %request.topic, peer = %cx.conn().client(), "an administrator sets a topic");
-        let attributes = match parse_attributes(request.attributes.as_deref().unwrap_or_default()) {
-            Ok(attributes) => attributes,
-            Err(remark) => return Reply::error(ResponseCode::SYSTEM_ERROR, remark).into(),
-        };
-        self.0.set(
-            cx,
-            vec![TopicConfig {
-                attributes,
-                order: request.order,
-                perm: request.perm,
-                read_queue_nums: request.read_queue_nums,
-                topic_filter_type: TopicFilterType::from(request.topic_filter_type),
-                topic_name: request.topic.into_owned(),
-                topic_sys_flag: request.topic_sys_flag.unwrap_or(0),
-                write_queue_nums: request.write_queue_nums,
-            }],
-        )
+        match requested_topic(request) {
+            Ok(topic) => self.0.set(cx, vec![topic]),
+            Err(remark) => Reply::error(ResponseCode::SYSTEM_ERROR, remark).into(),
+        }
     }
+}
+
+/// Returns the settings in a request for one topic, or the remark for malformed attributes.
+pub(in crate::requests::handlers) fn requested_topic(request: header::CreateTopic<'_>) -> Result<TopicConfig, String> {
+    Ok(TopicConfig {
+        attributes: parse_attributes(request.attributes.as_deref().unwrap_or_default())?,
+        order: request.order,
+        perm: request.perm,
+        read_queue_nums: request.read_queue_nums,
+        topic_filter_type: TopicFilterType::from(request.topic_filter_type),
+        topic_name: request.topic.into_owned(),
+        topic_sys_flag: request.topic_sys_flag.unwrap_or(0),
+        write_queue_nums: request.write_queue_nums,
+    })
 }
 
 impl Handler for CreateTopicList {

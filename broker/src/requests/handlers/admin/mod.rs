@@ -69,6 +69,7 @@ mod update_user;
 mod user_requests;
 mod view_stats;
 
+pub(super) use self::create_topic::requested_topic;
 use super::route::Route;
 
 /// The requests of this folder.
