@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use test_cluster::requests::{half_message, message};
 use test_cluster::{Builder, Cluster, TestClient};
-use tokio::time::timeout;
+use test_support::eventually;
+use tokio::time::{sleep, timeout};
 
 use crate::shadow::{await_status, prepare_shadow};
 
 const FLUSH_SLAVE_TIMEOUT: i32 = 12;
 /// A send that waits for no replica takes much less time, and a hanging replica is awaited for longer.
-const SHORT_WAIT: Duration = Duration::from_secs(1);
+const SHORT_WAIT: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
@@ -88,7 +89,7 @@ async fn a_master_without_a_stated_role_waits_for_its_slave_too() {
     assert_eq!(sending.await, 0);
     client.update_config("brokerRole", "ASYNC_MASTER").await;
     cluster.broker(1).freeze();
-    assert_eq!(timeout(2 * SHORT_WAIT, send(&client)).await, Ok(0));
+    assert_eq!(timeout(Duration::from_secs(2), send(&client)).await, Ok(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +121,7 @@ async fn a_hanging_replica_pauses_sends_once_and_returns_after_its_probation() {
         let frozen = Instant::now();
         assert_eq!(send(&client).await, 0, "{mode:?}");
         println!("{mode:?}: sends have paused for {:?}", frozen.elapsed());
-        assert!(frozen.elapsed() > 2 * SHORT_WAIT, "{mode:?}");
+        assert!(frozen.elapsed() > Duration::from_secs(1), "{mode:?}");
         assert_eq!((send(&client).await, client.in_sync_connections().await), (0, Some(0)), "{mode:?}");
 
         let resumed = Instant::now();
@@ -129,6 +130,30 @@ async fn a_hanging_replica_pauses_sends_once_and_returns_after_its_probation() {
         assert!(resumed.elapsed() > Duration::from_secs(4), "{mode:?}");
         cluster.broker(replica).freeze();
         assert!(timeout(SHORT_WAIT, send(&client)).await.is_err(), "{mode:?}");
+    })
+    .await;
+}
+
+/// The unit tests of `stalls.rs` have the times.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_replica_gets_out_of_sync_and_fails_no_send() {
+    in_both_modes(async |mode| {
+        let (mut cluster, master, replica) = start(mode, "").await;
+        let client = cluster.client(master);
+        let crawl = async {
+            loop {
+                cluster.broker(replica).freeze();
+                sleep(Duration::from_millis(700)).await;
+                cluster.broker(replica).resume();
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let is_alone = eventually(async || {
+            assert_eq!(send(&client).await, 0, "{mode:?}");
+            sleep(Duration::from_millis(20)).await;
+            client.in_sync_connections().await == Some(0)
+        });
+        tokio::select!(() = is_alone => {}, () = crawl => {});
     })
     .await;
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use store::{Store, Watermark};
 
 use super::catch_up::{CatchUp, Progress};
-use super::stalls::{Stalls, awaited_end};
+use super::stalls::{Stalls, Tolerance, awaited_end};
 
 struct Slave {
     position: u64,
@@ -82,7 +82,7 @@ impl AwaitedSlaves {
         });
     }
 
-    /// Looks for stalled slaves. The caller must do that at least each second.
+    /// Looks for stalled slaves. The caller must do that at each [`super::stalls::CHECK_INTERVAL`].
     pub(super) fn check(&self, store: &Store, now: u64) {
         self.update(store, now, |_| ());
     }
@@ -93,7 +93,7 @@ impl AwaitedSlaves {
         let end = awaited_end(store);
         for (addr, slave) in &mut state.connected {
             let was_stalled = slave.stalls.is_stalled();
-            slave.stalls.check(slave.position, end, slave.awaited_from.is_some(), now);
+            slave.stalls.check(slave.position, end, slave.awaited_from.is_some(), Tolerance::Default, now);
             match (was_stalled, slave.stalls.is_stalled()) {
                 (false, true) => {
                     slave.awaited_from = None;

@@ -32,7 +32,7 @@ use super::divergence::{Apart, Removal};
 use super::feeder::FrameInfo;
 use super::handshake::{Hello, MasterLog};
 use super::lease::{Contact, Lease};
-use super::stalls::awaited_end;
+use super::stalls::{Tolerance, awaited_end};
 use super::sync_set::{Policy, Replicas};
 use crate::cluster::inherited_tail::InheritedTail;
 
@@ -404,6 +404,11 @@ impl ControllerMode {
         })
     }
 
+    /// Looks for stalled replicas.
+    pub(super) fn check_stalls(&self) {
+        self.update(|_, _| ());
+    }
+
     /// Looks at the replicas and the epochs each second.
     async fn check_periodically(&self) {
         loop {
@@ -467,7 +472,9 @@ impl ControllerMode {
             self.store.set_confirm_offset(end(), true);
         }
         let has_stated_lag = config.is_stated("haMaxTimeSlaveNotCatchup");
-        replicas.check_stalls((!has_stated_lag).then(|| awaited_end(&self.store)), now);
+        let tolerance =
+            if config.is_stated("allAckInSyncStateSet") { Tolerance::Requested } else { Tolerance::Default };
+        replicas.check_stalls((!has_stated_lag).then(|| awaited_end(&self.store)), tolerance, now);
         // Senders that were alone have appended before this end.
         replicas.settle(end(), now, longest_lag);
         let is_alone = replicas.is_alone();

@@ -39,7 +39,7 @@ use super::handshake::{self, Hello};
 use super::link::{Link, LinkReader};
 use super::pump::{MasterSource, Pump, Turn};
 use super::wire::Format;
-use super::{clock, encryption};
+use super::{clock, encryption, stalls};
 
 /// The number of bytes that are read from the disk at a time.
 const READ_IN: u64 = 4 << 20;
@@ -54,8 +54,6 @@ const PACE: Duration = Duration::from_millis(4);
 const ELECTION_TIME: Duration = Duration::from_secs(4);
 /// The settings are read again at least this often.
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
-/// Without controllers, the master looks for stalled slaves at this interval.
-const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The slaves of a master.
 pub(crate) struct Slaves {
@@ -127,7 +125,7 @@ impl Slaves {
                 accepted = accept(&listener, Priority::High) => accepted,
             };
             let Ok(local) = stream.local_addr() else { continue };
-            let peer = Peer { remote: unmapped(addr), local: unmapped(local) };
+            let peer = Peer::new(unmapped(addr), unmapped(local));
             let (slaves, stop) = (self.clone(), stop.clone());
             tasks.spawn(async move {
                 match stop.run_until_cancelled(slaves.admission.admit(peer)).await {
@@ -198,7 +196,7 @@ impl Slaves {
             () = stop.cancelled() => Ok(()),
             result = connection.run(self, link.reader) => result,
             ended = self.confirm(&connection, hello.learner) => Err(ended),
-            never = self.check_stalls(), if controller_mode.is_none() => match never {},
+            never = self.check_stalls() => match never {},
         };
         self.connected.fetch_sub(1, Ordering::SeqCst);
         self.change(|list| list.retain(|other| !Arc::ptr_eq(other, &connection)));
@@ -215,8 +213,11 @@ impl Slaves {
 
     async fn check_stalls(&self) -> Infallible {
         loop {
-            tokio::time::sleep(STALL_CHECK_INTERVAL).await;
-            self.awaited.check(&self.store, clock::now());
+            tokio::time::sleep(stalls::CHECK_INTERVAL).await;
+            match &self.log.controller_mode {
+                Some(controller_mode) => controller_mode.check_stalls(),
+                None => self.awaited.check(&self.store, clock::now()),
+            }
         }
     }
 

@@ -33,6 +33,7 @@ use store::epochs::Epoch;
 use super::ack_delay::AckDelay;
 use super::catch_up::{CatchUp, Progress};
 use super::stalls::Stalls;
+pub use super::stalls::Tolerance;
 
 /// How long the members of the set may take to connect to a new master.
 const CONNECT_TIME: u64 = 5000;
@@ -269,7 +270,7 @@ impl Replicas {
 
     /// Looks for stalled replicas, before each [`Replicas::settle`]. `awaited_end` is the offset up to which sends wait only
     /// for replicas. With `None`, only `haMaxTimeSlaveNotCatchup` limits that wait.
-    pub fn check_stalls(&mut self, awaited_end: Option<u64>, now: u64) {
+    pub fn check_stalls(&mut self, awaited_end: Option<u64>, tolerance: Tolerance, now: u64) {
         let Some(end) = awaited_end.filter(|_| self.is_master && self.policy.all_ack) else {
             return self.stalls.clear();
         };
@@ -277,7 +278,7 @@ impl Replicas {
             let is_awaited = self.required().any(|required| required == id);
             // A member that has just connected again delays nobody while everything is confirmed.
             let position = if is_awaited { replica.position.max(self.confirm_offset) } else { replica.position };
-            self.stalls.entry(*id).or_default().check(position, end, is_awaited, now);
+            self.stalls.entry(*id).or_default().check(position, end, is_awaited, tolerance, now);
         }
     }
 
@@ -473,9 +474,9 @@ mod tests {
             replicas.set_policy(Policy { all_ack, min_in_sync });
             replicas.joined(2, from(1), 0);
             let mut changes = Vec::new();
-            for now in (0..20_000).step_by(1000) {
+            for now in (0..20_000).step_by(100) {
                 replicas.reported(2, from(1), if now < 6000 { 1000 } else { 1001 }, 1001, now);
-                replicas.check_stalls(Some(1001), now);
+                replicas.check_stalls(Some(1001), Tolerance::Requested, now);
                 replicas.settle(1001, now, LAG);
                 if let Some(members) = proposed(&replicas) {
                     replicas.take_set(set(6 + changes.len() as i32, &members));

@@ -8,7 +8,7 @@ use broker::controller_link::registration::Stage;
 use broker::replication::confirmed::Confirmed;
 use broker::replication::divergence::{Apart, Begin, Removal, has_record};
 use broker::replication::follower::Close;
-use broker::replication::sync_set::{Policy, Replicas};
+use broker::replication::sync_set::{Policy, Replicas, Tolerance};
 use store::epochs::Epochs;
 
 use super::registration::{Proposals, Registration};
@@ -247,7 +247,7 @@ impl Broker {
         let process = &mut self.process;
         let replicas = &mut process.replicas;
         replicas.set_policy(Policy { all_ack: self.rules.all_ack, min_in_sync: self.rules.min_in_sync });
-        replicas.check_stalls(Some(end), now);
+        replicas.check_stalls(Some(end), Tolerance::Default, now);
         replicas.settle(end, now, LONGEST_LAG);
         process.connected_in_sync = 1 + replicas.in_sync(now, LONGEST_LAG).count();
         process.is_alone = replicas.is_alone();
