@@ -108,7 +108,11 @@ func create(f fields) (client, error) {
 		poll := rmq.WithSimpleAwaitDuration(f.seconds("poll"))
 		return rmq.NewSimpleConsumer(config, rmq.WithSimpleSubscriptionExpressions(subscriptions), poll)
 	case "push":
-		return rmq.NewPushConsumer(config, rmq.WithPushSubscriptionExpressions(subscriptions), listener)
+		options := []rmq.PushConsumerOption{rmq.WithPushSubscriptionExpressions(subscriptions), listener}
+		if _, ok := f["tiny_cache"]; ok {
+			options = append(options, rmq.WithPushMaxCacheMessageCount(1))
+		}
+		return rmq.NewPushConsumer(config, options...)
 	case "lite":
 		return rmq.NewLitePushConsumer(config, rmq.NewLitePushConsumerConfig(f["topic"], liteInvisibleTime), listener)
 	}

@@ -65,9 +65,17 @@ impl Service {
         let lease =
             Lease { group: &notes.group(group), topic, lite_topic: non_empty(&request.lite_topic), handle: &handle };
         let redelivery = if request.suspend() { Redelivery::Suspended } else { Redelivery::Retry };
-        let broker = self.broker_of_lease(caller, lease).await?;
-        let changed = broker.change_visibility(caller, lease, invisible_time, redelivery).await;
-        let changed = changed.map_err(|error| self.lease_error(&handle, error))?;
+        let changed = async {
+            let broker = self.broker_of_lease(caller, lease).await?;
+            let changed = broker.change_visibility(caller, lease, invisible_time, redelivery).await;
+            changed.map_err(|error| self.lease_error(&handle, error))
+        };
+        let changed = match changed.await {
+            // A push consumer only gives its message back, and the Go SDK repeats that after every error. The message
+            // of an invalid handle is gone, or comes again by itself.
+            Err(error) if error.code == Code::InvalidReceiptHandle && handle.is_auto_renewed => handle.clone(),
+            changed => changed?,
+        };
         let is_failure = |attempt: &Attempt| attempt.consumer == ConsumerKind::Push && redelivery == Redelivery::Retry;
         if let Some(attempt) = notes.attempt.filter(is_failure) {
             self.trace_result(caller, subject(lease, group, &request.message_id), attempt, Outcome::Failure);

@@ -78,7 +78,7 @@ pub(super) async fn forward(
 #[derive(PartialEq, Eq)]
 enum LeasedMessage {
     Stored,
-    /// The message was deleted with its topic, or a compaction has replaced it.
+    /// The message has expired, was purged or deleted with its topic, or a compaction has replaced it.
     Deleted,
 }
 

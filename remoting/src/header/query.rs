@@ -58,5 +58,5 @@ header! {
 }
 
 /// The response to [`ViewMessage`] has this field instead of a message that was deleted with its topic, or replaced by a
-/// compaction. Its value is the topic.
+/// compaction. Its value is the topic. A request that names its topic also gets it for an expired message.
 pub const DELETED_TOPIC: &str = "deletedTopic";

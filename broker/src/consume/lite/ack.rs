@@ -7,7 +7,7 @@ use super::state::State;
 use super::subscriptions::queue_name;
 use crate::base::message::refusal::Refusal;
 use crate::base::queue_search::was_stored_by;
-use crate::consume::pop::order::Acked;
+use crate::consume::pop::order::{Acked, Place};
 use crate::consume::pop::{AckError, Redelivery};
 use crate::metadata::tables::offsets::Position;
 use crate::produce::send::Durable;
@@ -81,13 +81,18 @@ impl LiteTopics {
         Ok((visible_at, self.popper.journal().commit()?))
     }
 
-    /// Runs `change` with the queue's name, the group's position and the time, unless the message is consumed.
+    /// Runs `change` with the queue's name, the group's position and the time, unless the message is consumed or gone.
     fn with_unconsumed<T>(
         &self,
         handle: LiteHandle<'_>,
         change: impl FnOnce(&mut State, &str, Position, i64) -> T,
     ) -> Result<Option<T>, AckError> {
-        let binding = self.binding_to(handle.parent, handle.group)?;
+        let parent = Place { topic: handle.parent, group: handle.group, queue_id: QUEUE_ID };
+        let is_deleted = || self.popper.is_deleted_since(parent, handle.pop_time);
+        let binding = match self.binding_to(handle.parent, handle.group) {
+            Err(_) if is_deleted() => return Ok(None),
+            binding => binding?,
+        };
         self.check_serving()?;
         let name = queue_name(handle.parent, handle.lite_topic)?;
         self.store.check_restored(&name, QUEUE_ID).map_err(Refusal::from)?;
@@ -95,7 +100,8 @@ impl LiteTopics {
             state.bind(&binding, now);
             let end = state.queue(&name).map_or(0, |queue| queue.max_offset());
             if handle.offset > end {
-                return Err(AckError::Expired);
+                // A lite topic that has expired leaves no trace.
+                return if end == 0 || is_deleted() { Ok(None) } else { Err(AckError::Expired) };
             }
             let position = state.offsets.position(handle.group, &name, QUEUE_ID);
             let position = position.filter(|position| (position.committed..end).contains(&handle.offset));

@@ -1,4 +1,6 @@
 //! Acknowledgements, and changes of the invisible time.
+//!
+//! Both succeed without an effect for a message that [is gone](Popper::is_gone), because some clients repeat a failed call for ever.
 
 use std::sync::Arc;
 
@@ -23,7 +25,7 @@ type SubscribedQueue = (Arc<Subscription>, Arc<GroupQueue>);
 /// Why a receipt handle was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum AckError {
-    /// The message is consumed or gone, or the handle is from a deleted topic or group.
+    /// The handle names no unconsumed message.
     #[error("the receipt handle has expired")]
     Expired,
     /// The last ordered pop of the queue did not take this message.
@@ -52,7 +54,12 @@ pub enum Redelivery {
 impl Popper {
     /// Acknowledges a message, and waits until that is as durable as a send. The caller has authorized the request.
     pub async fn acknowledge(self: &Arc<Self>, handle: &ReceiptHandle<'_>) -> Result<(), AckError> {
-        self.check_handle(handle)?;
+        match self.check_handle(handle) {
+            Err(AckError::Expired) if self.is_gone(handle.place(), handle.offset, handle.checkpoint.pop_time) => {
+                return Ok(());
+            }
+            checked => checked?,
+        }
         if self.batches_acks(&handle.checkpoint) {
             return self.ack_in_batch(handle.place(), &handle.checkpoint, handle.offset).await;
         }
@@ -69,11 +76,42 @@ impl Popper {
         invisible_time: InvisibleTime,
         redelivery: Redelivery,
     ) -> Result<ReceiptHandle<'a>, AckError> {
-        self.check_handle(&handle)?;
-        let (checkpoint, durable) = self.renew(&handle, invisible_time, redelivery)?;
+        let renewed = self.check_handle(&handle).and_then(|()| self.renew(&handle, invisible_time, redelivery));
+        let (checkpoint, durable) = match renewed {
+            Err(AckError::Expired) if let Some(checkpoint) = self.renew_if_gone(&handle, invisible_time) => {
+                (checkpoint, None)
+            }
+            renewed => renewed?,
+        };
         self.store.dispatch();
         Self::await_checkpoint(durable).await;
         Ok(ReceiptHandle { checkpoint, ..handle })
+    }
+
+    /// Whether a purge, a retention time, or the deletion of its topic or group has removed a message since it was popped.
+    /// `pop_time` is in milliseconds since the epoch.
+    #[cold]
+    pub(super) fn is_gone(&self, place: Place<'_>, offset: i64, pop_time: i64) -> bool {
+        let queue = self.store.queue(place.topic, place.queue_id);
+        queue.is_some_and(|queue| (0..queue.min_offset()).contains(&offset)) || self.is_deleted_since(place, pop_time)
+    }
+
+    /// Whether the topic or the group was deleted after a pop. `pop_time` is in milliseconds since the epoch.
+    pub(in crate::consume) fn is_deleted_since(&self, place: Place<'_>, pop_time: i64) -> bool {
+        self.is_deleted(place, Timestamp(pop_time), None)
+    }
+
+    /// Returns the new handle of a message that is gone. It keeps the pop time, so that it never names a message of a
+    /// recreated topic.
+    pub(super) fn renew_if_gone<'a>(
+        &self,
+        handle: &ReceiptHandle<'a>,
+        invisible_time: InvisibleTime,
+    ) -> Option<Handle<'a>> {
+        let old = handle.checkpoint;
+        let visible_at = Timestamp::now() + invisible_time;
+        let new = Handle { invisible_time: visible_at.0.saturating_sub(old.pop_time), ..old };
+        self.is_gone(handle.place(), handle.offset, old.pop_time).then_some(new)
     }
 
     /// Checks that the message of a handle is in a readable queue.

@@ -7,7 +7,7 @@
 //!
 //! | operation | fields |
 //! |---|---|
-//! | `start` | `kind` (`producer`, `simple`, `push`, `lite`), `endpoint`, `topic`, `group`, `timeout`, `poll`; optional `tls`, `user`, `password`, `tags`, `sql` |
+//! | `start` | `kind` (`producer`, `simple`, `push`, `lite`), `endpoint`, `topic`, `group`, `timeout`, `poll`; optional `tls`, `user`, `password`, `tags`, `sql`; for Go `tiny_cache`, which holds one message |
 //! | `send` | `topic`, `body`; optional `tag`, `key`, `number` (a user property), `message_group`, `lite_topic`, `deliver_at`, `recallable`, `transaction` (`commit`, `rollback`, `orphan`) |
 //! | `recall` | `topic`, `recall_handle` |
 //! | `receive` | `invisible` |

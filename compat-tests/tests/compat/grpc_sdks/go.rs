@@ -128,6 +128,33 @@ fn a_failed_ordered_message_is_retried_before_the_next_one() {
     }
 }
 
+/// The SDK frees a failed message only after a successful call, and receives no more while its cache is full.
+#[test]
+#[ignore = "slow"]
+fn a_push_consumer_continues_after_its_failing_messages_are_gone() {
+    for front_end in [FrontEnd::Broker, MQPROXY] {
+        let cluster = Cluster::start(ServerKind::FerroMq, front_end, Access::Protected);
+        for is_deleted in [false, true] {
+            let topic = cluster.topic(Sdk::Go, "NORMAL");
+            let producer = cluster.client(Sdk::Go, Kind::Producer, &topic, &[]);
+            let consumer = cluster.client(Sdk::Go, Kind::Push, &topic, &[("tiny_cache", "true")]);
+            cluster.send_remoting(&topic.name, 0, b"bad".to_vec());
+            let bad = consumer.callback();
+            if is_deleted {
+                cluster.change(requests::delete_topic(&topic.name));
+                cluster.create_topic(&topic.name, "NORMAL");
+            } else {
+                let fields = [("topic", topic.name.as_str()), ("dryRun", "false"), ("force", "true")];
+                cluster.change(requests::request(RequestCode::PURGE_TOPIC, &fields));
+            }
+            consumer.resolve(&bad, Outcome::Failure);
+            producer.send("good", &[]);
+            assert_eq!(consumer.consume().body(), "good", "{front_end:?}, deleted: {is_deleted}");
+        }
+        cluster.stop();
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_transaction_waits_for_its_producer_after_a_restart() {

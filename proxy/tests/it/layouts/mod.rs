@@ -25,6 +25,7 @@ mod decisions;
 mod failing_messages;
 mod faults;
 mod go_sdk;
+mod gone_messages;
 mod identity;
 mod lite_topics;
 mod model;

@@ -19,6 +19,7 @@ impl Popper {
     pub(crate) fn respond_to_ack(self: &Arc<Self>, request: &AckMessage<'_>, conn: &ConnHandle) -> Outcome {
         let (place, handle) = match self.check_ack(request, conn) {
             Ok(checked) => checked,
+            Err(_) if self.acks_gone_message(request) => return Reply::ok().into(),
             Err(refusal) => return refusal.into(),
         };
         if !self.batches_acks(&handle) {
@@ -44,6 +45,11 @@ impl Popper {
             })),
             Err(refusal) => refusal.into(),
         }
+    }
+
+    fn acks_gone_message(&self, request: &AckMessage<'_>) -> bool {
+        let place = Place { topic: &request.topic, group: &request.consumer_group, queue_id: request.queue_id };
+        Handle::parse(&request.extra_info).is_ok_and(|handle| self.is_gone(place, request.offset, handle.pop_time))
     }
 
     fn check_ack<'r>(
@@ -106,19 +112,35 @@ impl Popper {
         conn: &ConnHandle,
     ) -> Result<(ChangeInvisibleTimeResponse, Option<Durable>), Refusal> {
         let (topic, queue_id, offset) = (request.topic.as_ref(), request.queue_id, request.offset);
-        let (min, max) = self.offset_range(topic, queue_id, conn)?;
-        if !(min..max).contains(&offset) {
-            return Err(Refusal::new(ResponseCode::NO_MESSAGE, NOT_SET));
+        let invisible_time = InvisibleTime(request.invisible_time);
+        let handle = Handle::parse(&request.extra_info).map(|checkpoint| ReceiptHandle {
+            group: &request.consumer_group,
+            topic: topic.into(),
+            queue_id,
+            offset,
+            checkpoint,
+        });
+        let response = |Handle { pop_time, invisible_time, revive_queue, .. }| ChangeInvisibleTimeResponse {
+            pop_time,
+            invisible_time,
+            revive_qid: revive_queue,
+        };
+        let is_stored = self.offset_range(topic, queue_id, conn).map(|(min, max)| (min..max).contains(&offset));
+        if is_stored != Ok(true) {
+            let renewed = handle.ok().and_then(|handle| self.renew_if_gone(&handle, invisible_time));
+            let refusal = || is_stored.err().unwrap_or_else(|| Refusal::new(ResponseCode::NO_MESSAGE, NOT_SET));
+            return renewed.map(|new| (response(new), None)).ok_or_else(refusal);
         }
-        let checkpoint = Handle::parse(&request.extra_info)?;
-        let handle =
-            ReceiptHandle { group: &request.consumer_group, topic: topic.into(), queue_id, offset, checkpoint };
+        let handle = handle?;
         let redelivery = if request.suspend { Redelivery::Suspended } else { Redelivery::Retry };
-        match self.renew(&handle, InvisibleTime(request.invisible_time), redelivery) {
-            Ok((Handle { pop_time, invisible_time, revive_queue, .. }, durable)) => {
-                Ok((ChangeInvisibleTimeResponse { pop_time, invisible_time, revive_qid: revive_queue }, durable))
+        match self.renew(&handle, invisible_time, redelivery) {
+            Ok((new, durable)) => Ok((response(new), durable)),
+            Err(AckError::Expired) if let Some(new) = self.renew_if_gone(&handle, invisible_time) => {
+                Ok((response(new), None))
             }
-            Err(AckError::Expired) if checkpoint.is_ordered() => Ok((ChangeInvisibleTimeResponse::default(), None)),
+            Err(AckError::Expired) if handle.checkpoint.is_ordered() => {
+                Ok((ChangeInvisibleTimeResponse::default(), None))
+            }
             Err(AckError::Rejected(refusal)) => Err(Refusal::new(ResponseCode::SYSTEM_ERROR, refusal.remark)),
             Err(error) => Err(self.rejection(error, handle.place(), conn)),
         }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use remoting::header::{self, Header};
 use remoting::server::{Cx, Handler, Lane, Outcome};
 use remoting::{Reply, Request, RequestCode, ResponseCode};
-use store::record::RecordView;
-use store::{Store, lmq};
+use store::record::{RecordView, delivery};
+use store::{ReadError, Store, lmq};
 
 use crate::base::message::properties::Known;
 use crate::base::message::refusal::Refusal;
@@ -46,14 +46,18 @@ impl Handler for ViewMessage {
     fn handle(&self, _: &mut Cx<'_>, request: Self::Request<'_>) -> Outcome {
         let topic = request.topic.as_deref().filter(|topic| !topic.trim().is_empty());
         let remark = || format!("can not find message by the offset, {}", request.offset);
+        let gone = |topic: &str| Reply::error(ResponseCode::SYSTEM_ERROR, remark()).field(header::DELETED_TOPIC, topic);
         match find_message(&self.store, request.offset, topic) {
             Ok(NamedMessage::Stored(record)) if topic.is_some_and(|topic| !belongs_to(&record, topic)) => {
                 Reply::error(ResponseCode::NO_PERMISSION, "The topic does not match the message").into()
             }
-            Ok(NamedMessage::Stored(record)) => Reply::ok().body(record.to_vec()).into(),
-            Ok(NamedMessage::Deleted { topic }) => {
-                Reply::error(ResponseCode::SYSTEM_ERROR, remark()).field(header::DELETED_TOPIC, topic).into()
+            Ok(NamedMessage::Stored(record)) => {
+                let mut body = Vec::new();
+                delivery::append(&record, &mut body);
+                Reply::ok().body(body).into()
             }
+            Ok(NamedMessage::Deleted { topic }) => gone(&topic).into(),
+            Err(ReadError::Expired) if let Some(topic) = topic => gone(topic).into(),
             Err(error) => Refusal::unreadable(error, remark()).into(),
         }
     }

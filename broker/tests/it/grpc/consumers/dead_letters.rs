@@ -76,7 +76,7 @@ fn record_start(log_offset: i64) -> Vec<u8> {
         topic: "T",
         properties: &[b'x'; 300],
         crc_property: false,
-        hidden_crc: false,
+        hidden_checksum: None,
     };
     let mut bytes = vec![0; record.encoded_len()];
     record.encode(&mut bytes);

@@ -255,8 +255,7 @@ async fn a_consumer_continues_after_its_topic_and_group_are_recreated() {
     let deletion = Command::request(RequestCode::DELETE_TOPIC_IN_BROKER).field("topic", "T");
     assert_eq!(it.admin.call(deletion).await.code, 0);
     assert_eq!(probe(&it.client, &push()).await, Code::TopicNotFound);
-    // Push consumers repeat an acknowledgement after any other error.
-    assert_eq!(ack(&it.client, "G", &old).await, Code::InvalidReceiptHandle);
+    assert_eq!(ack(&it.client, "G", &old).await, Code::Ok);
 
     let it = it.and_topic("NORMAL").await;
     it.admin.send("T", 0, "", "new").await;
