@@ -367,6 +367,8 @@ accounts:
             ("pw-123456", "0x123456", ":3: secretKey is not a string"),
             ("pw-123456", "123456.0", ":3: secretKey is not a string"),
             ("pw-123456", "@123456", ":3: invalid YAML at secretKey"),
+            ("pw-123456", "!env PW123456", ":3: invalid YAML at secretKey"),
+            ("pw-123456", "env:PW123456", ":3: the password looks like a variable or a reference"),
             (": pw-123456", ":pw-123456", "invalid YAML"),
         ] {
             let error = checked(BILLING.replace(old, new)).unwrap_err();

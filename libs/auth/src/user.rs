@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codes::{UserStatus, UserType};
 use crate::old_password::OldPassword;
-use crate::placeholder::{self, UnexpandedVariable};
+use crate::placeholder::{self, UnresolvedReference};
 
 /// The text that a password is printed as.
 const MASK: &str = "******";
@@ -34,7 +34,7 @@ impl Password {
     }
 
     /// Checks a text that is about to become a password. Stored passwords are not checked.
-    pub fn check_new(&self) -> Result<(), UnexpandedVariable> {
+    pub fn check_new(&self) -> Result<(), UnresolvedReference> {
         placeholder::check(&self.0)
     }
 }

@@ -7,7 +7,7 @@ use auth::{ACCESS_KEY, Password, SIGNATURE, Signed, Signer};
 use config::text::{self, LineError};
 use remoting::client::Sign;
 use serde::Deserialize;
-use serde_saphyr::DuplicateKeyPolicy;
+use serde_saphyr::{DuplicateKeyPolicy, TagPolicy};
 
 /// A user's name and password. `Debug` hides the password.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,10 @@ impl Credentials {
             secret_key: Option<String>,
         }
         let decoded = text::decode(bytes)?;
-        let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
+        let options = serde_saphyr::options! {
+            duplicate_keys: DuplicateKeyPolicy::LastWins,
+            tag_policy: TagPolicy::RejectUnsupported,
+        };
         let file: Option<File> = serde_saphyr::from_str_with_options(&decoded.text, options).map_err(|error| {
             let line = error.location().map_or(1, |location| location.line() as usize).max(1);
             LineError::new(line, "invalid YAML: expected the lines `accessKey: NAME` and `secretKey: PASSWORD`")

@@ -4,7 +4,7 @@ use std::fmt;
 
 use config::text::{self, LineError};
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
-use serde_saphyr::{DuplicateKeyPolicy, Spanned};
+use serde_saphyr::{DuplicateKeyPolicy, Spanned, TagPolicy};
 
 /// The key of passwords.
 pub(super) const SECRET_KEY: &str = "secretKey";
@@ -46,7 +46,10 @@ pub(super) fn parse(bytes: &[u8], keys: &[&str]) -> Result<Node, LineError> {
         }
     });
     let text: String = lines.collect();
-    let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::PassThrough };
+    let options = serde_saphyr::options! {
+        duplicate_keys: DuplicateKeyPolicy::PassThrough,
+        tag_policy: TagPolicy::RejectUnsupported,
+    };
     let root = serde_saphyr::from_str_with_options(&text, options).map_err(|error| {
         let line = error.location().map_or(1, |location| location.line() as usize).max(1);
         syntax_error(&text, line, keys)

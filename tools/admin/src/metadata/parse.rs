@@ -15,7 +15,7 @@ use remoting::body::subscription_group::SimpleSubscription;
 use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
-use serde_saphyr::{NonFiniteFloatPolicy, Options, Spanned};
+use serde_saphyr::{NonFiniteFloatPolicy, Options, Spanned, TagPolicy};
 
 use super::file::{BROKERS, Entry};
 use super::nested::{RetryPolicyValue, RuleValue, SubscriptionValue};
@@ -60,11 +60,23 @@ fn options() -> Options {
         max_total_scalar_bytes: MAX_TEXT_BYTES,
         enforce_alias_anchor_ratio: false,
     };
-    serde_saphyr::options! { budget: budget, with_snippet: false, strict_booleans: true, non_finite_float_policy: NonFiniteFloatPolicy::PassThrough }
+    serde_saphyr::options! {
+        budget: budget,
+        with_snippet: false,
+        strict_booleans: true,
+        non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
+        tag_policy: TagPolicy::RejectUnsupported,
+    }
 }
 
 fn syntax_error(error: serde_saphyr::Error) -> LineError {
     let line = error.location().map_or(1, |location| location.line() as usize).max(1);
+    // The parser would quote the tag, which may be a password that begins with its sign.
+    if matches!(error, serde_saphyr::Error::UnsupportedTag { .. }) {
+        let advice =
+            "put a text that begins with ! in quotes, and refer to a password with {env: NAME} or {file: PATH}";
+        return LineError::new(line, format!("unknown YAML tag; {advice}"));
+    }
     let text = error.render_with_formatter(&serde_saphyr::UserMessageFormatter);
     LineError::new(line, format!("invalid YAML: {}", text.split(" at line ").next().unwrap_or_default()))
 }

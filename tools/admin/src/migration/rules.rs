@@ -99,7 +99,7 @@ impl Source<'_> {
         for address in BTreeSet::from_iter(addresses.filter(|address| !config::is_private(*address))) {
             found.notes.push(format!(
                 "{address} is a public address. If the broker connects from there, FerroMQ's name servers, controllers and \
-                 masters on other subnets reject it. Give them the line haAddresses=default,{address} with all such brokers. \
+                 masters on other machines reject it. Give them the line haAddresses=default,{address} with all such brokers. \
                  A tool or dashboard at a public address needs a user, or adminAddresses."
             ));
         }
