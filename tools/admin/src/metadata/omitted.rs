@@ -1,23 +1,18 @@
-//! Decides which settings keep their values when a request replaces a topic or a group, although its user has omitted them.
-//!
-//! As in Java an omitted setting gets its default, unless that can cost a consumer a message.
+//! A request replaces a topic or a group as a whole. This module fills in what its user has omitted, so that an existing one
+//! keeps those settings.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use remoting::{Command, RequestCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::schema::{READ_QUEUES, WRITE_QUEUES};
+use super::schema::{ATTRIBUTES, READ_QUEUES, WRITE_QUEUES};
 use super::{Kind, Metadata, Patch, Record, Settings};
 use crate::groups::SubscriptionGroupConfig;
 use crate::topics::{retry_topic, unless_missing};
 use crate::{Admin, Broker, Error};
-
-const BROADCAST: &str = "consumeBroadcastEnable";
-const MAX_RETRIES: &str = "retryMaxTimes";
 
 /// What a command that replaces a record sends, and the settings that its user has given.
 #[derive(Clone, Debug)]
@@ -38,9 +33,24 @@ pub struct KeptSettings {
 }
 
 impl KeptSettings {
-    /// Returns the name and the value of each.
-    pub fn values(&self) -> impl Iterator<Item = (&str, &Value)> {
-        self.settings.0.iter().map(|(name, value)| (name.as_str(), value))
+    fn of(old: &Settings, Replacement { sent, given, .. }: &Replacement) -> KeptSettings {
+        let mut settings = given.applied_to(old);
+        // The attributes of a request are changes.
+        settings.0.retain(|name, _| name != ATTRIBUTES && given.settings.get(name).is_none());
+        let mut new = sent.applied_to(old);
+        new.0.extend(settings.0.clone());
+        // A stated number of queues takes the omitted one along, so that producers get no queue that consumers lack.
+        let (read_queues, write_queues) = (new.number(READ_QUEUES), new.number(WRITE_QUEUES));
+        let follower = match (given.has(READ_QUEUES), given.has(WRITE_QUEUES)) {
+            (false, true) => Some((READ_QUEUES, write_queues)),
+            (true, false) => Some((WRITE_QUEUES, read_queues)),
+            _ => None,
+        };
+        if let Some((name, count)) = follower.filter(|_| write_queues > read_queues) {
+            settings.set(name, count);
+            new.set(name, count);
+        }
+        KeptSettings { settings, is_unchanged: new == *old }
     }
 
     /// Returns the body of a request with these values.
@@ -49,12 +59,8 @@ impl KeptSettings {
             return Ok(body.clone());
         }
         let mut fields = json!(body);
-        self.values().for_each(|(name, value)| fields[name] = value.clone());
+        self.settings.0.iter().for_each(|(name, value)| fields[name] = value.clone());
         serde_json::from_value(fields).map_err(|error| Error::Failed(error.to_string()))
-    }
-
-    fn keep(&mut self, name: &str, old: &Settings) {
-        self.settings.0.extend(old.get(name).map(|value| (name.to_owned(), value.clone())));
     }
 }
 
@@ -73,35 +79,8 @@ impl Admin {
             Err(error) if error.is_denied() => self.records_without_permission(broker, &wanted).await,
             current => current?,
         };
-        let mut all = Vec::new();
-        for Replacement { record, sent, given } in replacements {
-            let mut kept = KeptSettings::default();
-            if let Some(old) = current.get(record) {
-                let mut new = sent.applied_to(old);
-                if record.kind == Kind::Topic {
-                    let dropped = new.number(READ_QUEUES)..old.number(READ_QUEUES);
-                    let keeps_read_queues = !given.has(READ_QUEUES)
-                        && !dropped.is_empty()
-                        && (new.excess_write_queues().is_some()
-                            || self.may_have_messages(broker, record, dropped).await);
-                    keep_queues(&mut kept, old, &new, given, keeps_read_queues);
-                } else {
-                    keep_group_settings(&mut kept, old, &new, given);
-                }
-                new.0.extend(kept.settings.0.clone());
-                kept.is_unchanged = new == *old;
-            }
-            all.push(kept);
-        }
-        Ok(all)
-    }
-
-    /// Whether some queues of a topic may have messages. Offsets do not prove that these are consumed: broadcasting groups
-    /// store none, and a group may not have started yet.
-    async fn may_have_messages(&self, broker: &Broker, topic: &Record, queue_ids: Range<i64>) -> bool {
-        let Ok(stats) = self.topic_stats_at(&broker.address, &topic.name).await else { return true };
-        let mut queues = stats.queues.iter().filter(|it| queue_ids.contains(&it.queue.queue_id.into()));
-        queues.any(|it| it.offsets.max_offset > it.offsets.min_offset)
+        let kept = |it: &Replacement| current.get(&it.record).map(|old| KeptSettings::of(old, it)).unwrap_or_default();
+        Ok(replacements.iter().map(kept).collect())
     }
 
     /// Returns what a user who may not list the records can find out about them.
@@ -142,30 +121,5 @@ impl Admin {
         let request = Command::request(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG).field("group", group);
         let config: SubscriptionGroupConfig = self.call_json(&broker.address, request).await?;
         Ok(Some(Kind::Group.settings(&config)))
-    }
-}
-
-/// The write queues follow the read queues, and a default never adds one that no consumer reads.
-fn keep_queues(kept: &mut KeptSettings, old: &Settings, new: &Settings, given: &Patch, keeps_read_queues: bool) {
-    if keeps_read_queues {
-        kept.keep(READ_QUEUES, old);
-    }
-    let read_queues = if keeps_read_queues { old } else { new }.number(READ_QUEUES);
-    let [old_count, new_count] = [old, new].map(|settings| settings.number(WRITE_QUEUES));
-    let follows = keeps_read_queues && old_count <= read_queues;
-    let adds_unread = new_count > read_queues.max(old_count);
-    if !given.has(WRITE_QUEUES) && old_count != new_count && (follows || adds_unread) {
-        kept.keep(WRITE_QUEUES, old);
-    }
-}
-
-/// Fewer retries make dead letters of messages that have some left, and a broadcasting group would get no more messages.
-fn keep_group_settings(kept: &mut KeptSettings, old: &Settings, new: &Settings, given: &Patch) {
-    if !given.has(MAX_RETRIES) && new.number(MAX_RETRIES) < old.number(MAX_RETRIES) {
-        kept.keep(MAX_RETRIES, old);
-    }
-    let may_broadcast = |settings: &Settings| settings.get(BROADCAST) == Some(&Value::Bool(true));
-    if !given.has(BROADCAST) && may_broadcast(old) && !may_broadcast(new) {
-        kept.keep(BROADCAST, old);
     }
 }

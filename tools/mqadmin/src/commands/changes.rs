@@ -106,37 +106,17 @@ pub(super) fn print_changes(out: &mut Out, plan: &Plan) {
 pub(super) struct KeptByBroker(BTreeMap<Broker, Result<Vec<KeptSettings>, Error>>);
 
 impl KeptByBroker {
-    /// Asks the brokers before topics or groups are replaced, and warns of what stays and of what is reset.
+    /// Asks the brokers before topics or groups are replaced, and warns of the unread messages that this hides.
     pub(super) async fn find(
         context: &Context,
         brokers: &[Broker],
         replacements: Vec<Replacement>,
     ) -> Result<Self, Failure> {
-        let (admin, replacements) = (context.admin()?, &replacements);
-        let ask = |broker: Broker| async move { admin.kept_settings(&broker, replacements).await };
+        let (admin, asked) = (context.admin()?, &replacements);
+        let ask = |broker: Broker| async move { admin.kept_settings(&broker, asked).await };
         let outcomes = admin.each(brokers.to_vec(), ask).await;
-        let mut alike: Vec<(&Vec<KeptSettings>, Vec<Broker>)> = Vec::new();
-        for (broker, kept) in outcomes.successes() {
-            match alike.iter_mut().find(|(other, _)| *other == kept) {
-                Some((_, brokers)) => brokers.push(broker.clone()),
-                None => alike.push((kept, vec![broker.clone()])),
-            }
-        }
-        for (kept, brokers) in alike {
-            let names =
-                Vec::from_iter(brokers.iter().map(|it| if it.name.is_empty() { &*it.address } else { &*it.name }));
-            let mut adjusted = replacements.clone();
-            for (Replacement { record, sent, .. }, kept) in adjusted.iter_mut().zip(kept) {
-                for (setting, value) in kept.values() {
-                    context.warn(format_args!(
-                        "{record} on {}: {setting} stays {value}, because its default could hide or dead-letter messages",
-                        names.join(", ")
-                    ));
-                    *sent = std::mem::take(sent).set(setting, Some(value));
-                }
-            }
-            warn_of_replacement(context, &brokers, adjusted).await;
-        }
+        let stated = replacements.into_iter().map(|it| Replacement { sent: it.given.clone(), ..it });
+        warn_of_replacement(context, brokers, stated.collect()).await;
         Ok(KeptByBroker(outcomes.into_iter().collect()))
     }
 

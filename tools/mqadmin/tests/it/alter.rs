@@ -50,7 +50,7 @@ async fn a_change_of_a_topic_hides_no_unread_message_unless_it_is_forced() {
 
     assert_has(&mqadmin.ok("alterTopic -c C1 -t orders -r 10 -w 10 --force").await.stderr, &[" 20 unread"]);
     let replaced = mqadmin.ok("updateTopic -c C1 -t orders -a +retention.hours=24").await;
-    assert_has(&replaced.stderr, &["readQueueNums stays 10", "writeQueueNums stays 10"]);
+    assert_has(&replaced.stdout, &["readQueueNums=10, writeQueueNums=10"]);
     let replaced = mqadmin.ok("updateTopic -c C1 -t orders -r 4 -w 4").await;
     assert!(replaced.stderr.contains(" 60 unread") && !replaced.stderr.contains("resets"), "{replaced:?}");
     assert_has(&mqadmin.ok("updateTopicPerm -c C1 -t orders -p 2").await.stderr, &[" 40 unread"]);

@@ -1,5 +1,6 @@
-//! An omitted option of a command that replaces a topic or a group costs no message.
+//! A change of an existing topic or group keeps what the command does not state.
 
+use serde_json::json;
 use test_cluster::Cluster;
 use test_cluster::requests::{create_group, create_topic};
 
@@ -20,28 +21,26 @@ async fn limits(cluster: &Cluster, broker: usize, group: &str) -> (i64, bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_keeps_the_queues_that_have_messages_unless_a_number_is_stated() {
+async fn a_topic_keeps_all_that_is_not_stated() {
     let (cluster, mqadmin) = start(Cluster::builder(), 16).await;
-    cluster.client(0).send("orders", 12, "", "unread").await;
-    let updated = mqadmin.ok("updateTopic -c C1 -t orders -p 6 -o true").await;
-    assert_has(
-        &updated.stderr,
-        &["topic orders on bk1: readQueueNums stays 16", "bk2: this also resets readQueueNums"],
-    );
-    assert_has(&updated.stdout, &["bk1:16", "bk2:8", "readQueueNums=16"]);
-    assert_eq!([queues(&cluster, 0, "orders").await, queues(&cluster, 1, "orders").await], [[16, 16], [8, 8]]);
-    assert_eq!(cluster.client(0).bodies("orders", 12).await, ["unread"]);
+    mqadmin.ok("updateTopic -c C1 -t fifo -r 1 -w 1 -p 2 -o true -u true -a +message.type=FIFO").await;
+    let before = topic_config(&cluster, 1, "fifo").await;
+    mqadmin.ok("updateTopic -c C1 -t fifo -a +message.type=FIFO").await;
+    assert_eq!(topic_config(&cluster, 1, "fifo").await, before);
+    let updated = mqadmin.ok("updateTopic -c C1 -t fifo -s true -p 6").await;
+    assert_has(&updated.stdout, &["readQueueNums=1, writeQueueNums=1, perm=RW-", "topicSysFlag=3, order=true"]);
+    assert_has(&mqadmin.ok("updateTopic -c C1 -t fifo -w 2").await.stdout, &["bk1:2", "bk2:2"]);
 
     for (options, expected) in [
         ("-t orders -w 4", [16, 4]),
-        ("-t orders -r 8", [8, 8]),
+        ("-t orders -r 8", [8, 4]),
         ("-t new", [8, 8]),
-        // A default must not make producers write to queues that nobody reads.
-        ("-t new -r 16 -w 16", [16, 16]),
-        ("-t new -w 12", [16, 12]),
         ("-t new -r 4 -w 4", [4, 4]),
-        ("-t new -r 4", [4, 4]),
-        ("-t new", [8, 8]),
+        ("-t new", [4, 4]),
+        // Producers must not get queues that nobody reads.
+        ("-t new -w 12", [12, 12]),
+        ("-t new -r 2", [2, 2]),
+        ("-t new -r 1 -w 3", [1, 3]),
     ] {
         mqadmin.ok(&format!("updateTopic -b {} {options}", cluster.addr(0))).await;
         assert_eq!(queues(&cluster, 0, options.split(' ').nth(1).unwrap()).await, expected, "{options}");
@@ -51,19 +50,17 @@ async fn a_topic_keeps_the_queues_that_have_messages_unless_a_number_is_stated()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_of_topics_keeps_queues_too_and_an_unchanged_entry_stops_no_other() {
     let (cluster, mqadmin) = start(Cluster::builder(), 32).await;
-    cluster.client(0).send("orders", 20, "", "unread").await;
     std::fs::write(mqadmin.file("topics.json"), r#"[{"topicName": "orders"}, {"topicName": "new"}]"#).unwrap();
     mqadmin.ok("updateTopicList -c C1 -f topics.json").await;
-    assert_eq!([queues(&cluster, 0, "orders").await, queues(&cluster, 1, "orders").await], [[32, 32], [16, 16]]);
+    assert_eq!([queues(&cluster, 0, "orders").await, queues(&cluster, 1, "orders").await], [[32, 32], [32, 32]]);
     assert_eq!(queues(&cluster, 0, "new").await, [16, 16]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_keeps_its_retries_and_its_broadcasts_unless_they_are_stated() {
+async fn a_group_keeps_all_that_is_not_stated() {
     let (cluster, mqadmin) = start(Cluster::builder(), 1).await;
     cluster.client(0).ok(create_group("patient", r#","retryMaxTimes":100"#)).await;
-    let updated = mqadmin.ok("updateSubGroup -c C1 -g patient -s true").await;
-    assert_has(&updated.stderr, &["retryMaxTimes stays 100", "consumeBroadcastEnable stays true"]);
+    assert_eq!(mqadmin.ok("updateSubGroup -c C1 -g patient -s true").await.stderr, "");
     assert_eq!(
         [limits(&cluster, 0, "patient").await, limits(&cluster, 1, "patient").await],
         [(100, true), (16, false)]
@@ -75,6 +72,14 @@ async fn a_group_keeps_its_retries_and_its_broadcasts_unless_they_are_stated() {
 
     mqadmin.ok("updateSubGroup -c C1 -g patient -r 16 -d false").await;
     assert_eq!(limits(&cluster, 0, "patient").await, (16, false));
+
+    let policy = json!({"type": "CUSTOMIZED", "customizedRetryPolicy": {"next": [1000, 2000]}});
+    let options = format!("-o true -s false -q 2 -a false -p {policy} --attributes +consume.rate=5");
+    mqadmin.ok(&format!("updateSubGroup -c C1 -g ordered {options}")).await;
+    let mut expected = group_config(&cluster, 1, "ordered").await;
+    expected["retryMaxTimes"] = 20.into();
+    mqadmin.ok("updateSubGroup -c C1 -g ordered -r 20").await;
+    assert_eq!(group_config(&cluster, 1, "ordered").await, expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

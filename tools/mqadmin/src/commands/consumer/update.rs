@@ -17,7 +17,7 @@ use crate::commands::settings::{ATTRIBUTES, BROKER, CLUSTER, attributes, read_re
 use crate::{Command, Context, Failure, Opt};
 
 pub(super) const UPDATE_SUB_GROUP: Command =
-    Command::new("updateSubGroup", "Creates a consumer group or replaces its settings", |context| {
+    Command::new("updateSubGroup", "Creates a consumer group or changes its settings", |context| {
         Box::pin(update(context))
     })
     .options(&[
@@ -45,8 +45,7 @@ pub(super) const UPDATE_SUB_GROUP: Command =
         Opt::long_only("attributes", ATTRIBUTES).list(','),
     ])
     .details(
-        r#"Settings that are not given return to their defaults, but -r never falls and -d stays true.
-To change some, use alterSubGroup.
+        r#"The defaults apply to a new group. An existing one keeps the settings that are not given.
 Examples of retry policies, in milliseconds:
   {"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000,5000,30000]}}
   {"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":1000,"max":600000,"multiplier":2}}"#,

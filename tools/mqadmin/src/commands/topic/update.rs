@@ -14,7 +14,7 @@ use crate::commands::settings::{ATTRIBUTES, BROKER, CLUSTER, attributes, read_re
 use crate::{Command, Context, Failure, Opt, java};
 
 pub(super) const UPDATE_TOPIC: Command =
-    Command::new("updateTopic", "Creates a topic or replaces its settings", |context| Box::pin(update(context)))
+    Command::new("updateTopic", "Creates a topic or changes its settings", |context| Box::pin(update(context)))
         .options(&[
             BROKER,
             CLUSTER,
@@ -28,8 +28,10 @@ pub(super) const UPDATE_TOPIC: Command =
             HAS_UNIT_SUB,
         ])
         .one_of(&["b", "c"])
-        .details("Settings that are not given return to their defaults, but a number of queues stays if its default would hide messages. \
-             To change some, use alterTopic.");
+        .details(
+            "The defaults apply to a new topic. An existing one keeps the settings that are not given, \
+             but -r or -w alone also moves the other number if there would be more write queues than read queues.",
+        );
 
 pub(super) const ALTER_TOPIC: Command =
     Command::new("alterTopic", "Changes only the given settings of a topic", |context| Box::pin(alter_topic(context)))
@@ -109,7 +111,8 @@ async fn update(context: &Context) -> Result<(), Failure> {
     };
     let outcomes = admin.each(brokers, update).await;
     let config = outcomes.successes().min_by_key(|(broker, _)| &broker.name).map_or(config, |(_, config)| config);
-    let order = match (config.order && outcomes.is_complete(), context.get("b")) {
+    let changes_order = config.order && ["o", "r", "w"].into_iter().any(|key| context.has(key));
+    let order = match (changes_order && outcomes.is_complete(), context.get("b")) {
         (false, _) => None,
         (true, Some(address)) => Some(add_to_order(admin, config, address).await?),
         (true, None) => Some(set_order(admin, &config.topic_name, &outcomes).await?),
