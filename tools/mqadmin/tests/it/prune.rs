@@ -62,6 +62,9 @@ async fn passwords_come_from_variables_and_files_of_a_directory() {
     write(&mqadmin, "teams/b/users.YML", "users:\n  b:\n    password:\n      file: secret\n");
     write(&mqadmin, "teams/b/secret", "\u{feff}from file\r\n");
     write(&mqadmin, "teams/.git/ignored.yaml", "users: {a: {}}");
+    std::os::unix::fs::symlink("editor@host.1234", mqadmin.file("teams/.#a.yaml")).unwrap();
+    write(&mqadmin, "masked", "******\n");
+    write(&mqadmin, "encrypted", "ENC[AES256_GCM,data:p673w==,type:str]\n");
     write(&mqadmin, "c.json", r#"{"users": {"c": {"password": {"file": "teams/b/secret"}}}}"#);
     write(&mqadmin, "empty", "\n");
     write(&mqadmin, "two", "first secret\nsecond secret\n");
@@ -74,6 +77,9 @@ async fn passwords_come_from_variables_and_files_of_a_directory() {
         ("{file: /dev/zero}", "more than 4096 bytes"),
         ("{env: A_PASSWORD, file: two}", "either"),
         ("{env: }", "either"),
+        ("{file: masked}", "or a reference"),
+        ("{file: encrypted}", "or a reference"),
+        ("!env A_PASSWORD", "unknown YAML tag"),
         ("{A_PASSWORD}", "expected a text"),
     ] {
         write(&mqadmin, "wrong.yaml", format!("users:\n  d:\n    password: {reference}\n"));
@@ -85,6 +91,8 @@ async fn passwords_come_from_variables_and_files_of_a_directory() {
     assert_has(&error, &["twice.yaml:2: user b is already in teams/b/users.YML:2"]);
     fs::create_dir(mqadmin.file("nothing")).unwrap();
     assert_has(&mqadmin.exits(1, "apply -c C1 -f nothing").await.stderr, &["has no file"]);
+    std::os::unix::fs::symlink("missing.yaml", mqadmin.file("nothing/visible.yaml")).unwrap();
+    assert_has(&mqadmin.exits(1, "apply -c C1 -f nothing").await.stderr, &["visible.yaml"]);
     assert_eq!(names(&exported(&mqadmin).await["users"]), [INNER.0, ADMIN.0]);
 
     let output = mqadmin.ok("apply -c C1 -f teams -f c.json -f teams/a.yaml").await;

@@ -32,11 +32,18 @@ pub(super) fn read_all<'a>(paths: impl Iterator<Item = &'a str>) -> Result<Metad
 
 /// Hidden names belong to git, editors and Kubernetes.
 fn files_below(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let is_visible = |entry: &DirEntry| entry.depth() == 0 || !entry.file_name().as_encoded_bytes().starts_with(b".");
+    let is_hidden = |path: &Path| {
+        path != directory && path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
+    };
+    let is_visible = |entry: &DirEntry| !is_hidden(entry.path());
     let is_known = |extension: &OsStr| EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known));
     let mut files = Vec::new();
     for entry in WalkDir::new(directory).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_visible) {
-        let entry = entry.map_err(Failure::new)?;
+        let entry = match entry {
+            // The filter does not see a link that leads nowhere, such as an editor's lock.
+            Err(error) if error.path().is_some_and(is_hidden) => continue,
+            entry => entry.map_err(Failure::new)?,
+        };
         if !entry.file_type().is_dir() && entry.path().extension().is_some_and(is_known) {
             files.push(entry.into_path());
         }
