@@ -190,12 +190,15 @@ async fn doctor_counts_a_consumer_once_if_it_also_uses_a_replica() {
     direct.create_group("G").await;
     direct.heartbeat("same", "G", &["T"]).await;
     forwarded.heartbeat("same", "G", &["T"]).await;
-    let has_two_connections = async || {
+    // The replica forwards the heartbeats of a client in their order, so the second group shows that the first has arrived.
+    forwarded.heartbeat("same", "Later", &["T"]).await;
+    let connections = |group| request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", group)]);
+    let is_forwarded = async || {
         forwarded.call(request(RequestCode::GET_CONSUMER_LIST_BY_GROUP, &[("consumerGroup", "G")])).await;
-        let listed = direct.call(request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", "G")])).await;
-        (String::from_utf8_lossy(&listed.body).matches("\"same\"").count() == 2).then_some(())
+        (direct.call(connections("Later")).await.code == 0).then_some(())
     };
-    cluster.wait("the forwarded heartbeat", has_two_connections).await;
+    cluster.wait("the forwarded heartbeat", is_forwarded).await;
+    assert_eq!(String::from_utf8_lossy(&direct.ok(connections("G")).await.body).matches("\"same\"").count(), 1);
     let report = async || mqadmin.run("doctor --quick -g G").await.stdout;
     let text = report().await;
     assert!(!text.contains("share the client id"), "{text}");

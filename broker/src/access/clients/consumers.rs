@@ -350,17 +350,23 @@ impl Consumers {
         })
     }
 
-    /// Returns the members of a group, each with the subscriptions of its own latest heartbeat, and with the host of the
-    /// replica that forwards its requests.
-    pub(crate) fn subscribers(&self, group: &str) -> Vec<(Member, Option<SubscriptionSummary>, Option<IpAddr>)> {
+    /// Returns the members of a group for lists and counts, each with the subscriptions of its own latest heartbeat.
+    ///
+    /// A client can reach this broker directly and through replicas, with one connection on each path. A gRPC client has one
+    /// more for each server that gets its calls. Only the further connections on one path are clients with a duplicate id.
+    pub(crate) fn distinct_members(&self, group: &str) -> Vec<(Member, Option<SubscriptionSummary>)> {
         let table = self.table.read();
         let Some(group) = table.groups.get(group) else { return Vec::new() };
-        let replica = |conn| group.details.get(conn).and_then(|details| details.replica);
-        group
-            .members
-            .iter()
-            .map(|(conn, member)| (member.clone(), group.subscriptions.summary(*conn), replica(conn)))
-            .collect()
+        let mut by_client = BTreeMap::<&str, BTreeMap<_, Vec<u64>>>::new();
+        for (conn, Member { client, .. }) in &group.members {
+            let replica = group.details.get(conn).and_then(|details| details.replica);
+            let grpc_server = (client.conn.protocol() == Protocol::Grpc).then_some(*conn);
+            by_client.entry(&client.id).or_default().entry((replica, grpc_server)).or_default().push(*conn);
+        }
+        let busiest_paths = by_client.into_values().filter_map(|paths| paths.into_values().rev().max_by_key(Vec::len));
+        let listed: BTreeSet<u64> = busiest_paths.flatten().collect();
+        let members = group.members.iter().filter(|(conn, _)| listed.contains(conn));
+        members.map(|(conn, member)| (member.clone(), group.subscriptions.summary(*conn))).collect()
     }
 
     /// Records that the member's connection comes from a replica, which forwards the requests of a client.

@@ -67,6 +67,22 @@ async fn only_go_clients_reach_all_masters_through_the_dialled_one() {
     cluster.wait("each message once", has_each_once).await;
 }
 
+/// Behind a load balancer the calls of one client arrive at several brokers, and each tells the topic's broker of it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_whose_calls_reach_two_brokers_is_listed_once() {
+    let cluster = two_masters().start().await;
+    cluster.create_topic(topic("T", "NORMAL"), [0]).await;
+    let members = request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", "G")]);
+    let mut sessions = Vec::new();
+    for broker in [1, 0] {
+        let client = connect_as(GO, cluster.addr(broker)).await;
+        sessions.push((register_push_consumer(&client, "G", "T").await, client));
+        let listed = async || Some(cluster.client(0).call(members.clone()).await).filter(|it| it.code == 0);
+        let listed = test_cluster::responses::json(&cluster.wait("the member", listed).await);
+        assert_eq!(listed["connectionSet"].as_array().map(Vec::len), Some(1), "{listed}");
+    }
+}
+
 /// Checks that a Go client which has dialled the first broker gets the masters' own addresses, and can send.
 async fn assert_direct_route(builder: Builder, change_first_broker: fn(&mut test_cluster::Server)) {
     let mut cluster = builder.user(APP, &[("Topic:T", "Pub,Sub"), ("Group:G", "Sub")]).start().await;

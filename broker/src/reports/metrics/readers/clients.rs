@@ -32,7 +32,7 @@ pub(in crate::reports::metrics) fn consumers(scrape: &Scrape, series: &mut Serie
             Some(ConsumeType::Pop) => "pop",
             _ => "push",
         };
-        for Member { client, .. } in membership.members {
+        for (Member { client, .. }, _) in table.distinct_members(&group) {
             let key = (group.clone(), client.language.name(), client.version, mode, client.conn.protocol());
             *counts.entry(key).or_default() += 1;
         }

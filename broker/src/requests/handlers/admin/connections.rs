@@ -76,8 +76,9 @@ impl Handler for ConsumerConnections {
             && group.members.iter().all(|member| member.client.conn.protocol() == Protocol::Grpc);
         let message_model = if has_only_member_groups { Some(MessageModel::Broadcasting) } else { group.message_model };
         let subscriptions = group.subscriptions.into_iter().map(|(topic, data)| (topic, (*data).clone()));
+        let members = self.consumers.distinct_members(&request.consumer_group);
         json(&ConsumerConnection {
-            connection_set: group.members.iter().map(connection).collect(),
+            connection_set: members.iter().map(|(member, _)| connection(member)).collect(),
             consume_from_where: group.from_where.map(|value| value.name().to_owned()),
             consume_type: group.consume_type.map(|value| value.name().to_owned()),
             message_model: message_model.map(|value| value.name().to_owned()),

@@ -1,7 +1,7 @@
 //! The reports of consumer groups.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -101,27 +101,13 @@ impl GroupReports {
             Some(parent) => Vec::from_iter(self.tables.topics.get(parent)),
             None => self.lag.subscribed_topics_of(&name),
         };
-        let mut members = self.distinct_members(&name);
+        let mut members = self.consumers.distinct_members(&name);
         if is_broadcast(&config) {
             // Each gRPC client has its own member group, so their subscriptions need not agree.
             let own_groups = members.iter_mut().filter(|(member, _)| member.client.conn.protocol() == Protocol::Grpc);
             own_groups.for_each(|(_, subscriptions)| *subscriptions = None);
         }
         Listed { topics, members, name, config }
-    }
-
-    /// Returns the members of a group without the further connections of a client through replicas.
-    fn distinct_members(&self, group: &str) -> Vec<(Member, Option<SubscriptionSummary>)> {
-        let all = self.consumers.subscribers(group);
-        // A client can reach the master both directly and through replicas, but it has only one connection on each path.
-        let mut by_client = BTreeMap::<&str, BTreeMap<_, Vec<_>>>::new();
-        for (Member { client, .. }, _, replica) in &all {
-            by_client.entry(&client.id).or_default().entry(replica).or_default().push(client.conn.id());
-        }
-        let busiest_paths = by_client.into_values().filter_map(|paths| paths.into_values().rev().max_by_key(Vec::len));
-        let listed: BTreeSet<u64> = busiest_paths.flatten().collect();
-        let members = all.into_iter().filter(|(member, ..)| listed.contains(&member.client.conn.id()));
-        members.map(|(member, subscriptions, _)| (member, subscriptions)).collect()
     }
 
     pub(super) fn report(&self, groups: Vec<Listed>) -> Vec<GroupReport> {
