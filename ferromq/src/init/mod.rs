@@ -51,6 +51,9 @@ fn run(Options { nodes, dir }: Options, output: &Lines) -> Result<(), Box<dyn Er
     if let Some(node) = nodes.iter().find(|node| !seen.insert(*node)) {
         return Err(format!("--nodes has {node} twice").into());
     }
+    if let Some(node) = nodes.iter().find(|node| node.is_loopback()).filter(|_| !nodes.iter().all(Node::is_loopback)) {
+        return Err(format!("--nodes has {node}, at which the other machines cannot reach that machine").into());
+    }
     if dir.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(format!("{} is not empty; nothing was written", dir.display()).into());
     }

@@ -12,6 +12,13 @@ pub(super) enum Node {
 }
 
 impl Node {
+    pub(super) fn is_loopback(&self) -> bool {
+        match self {
+            Node::Address(address) => address.to_canonical().is_loopback(),
+            Node::HostName(name) => name == "localhost" || name.ends_with(".localhost"),
+        }
+    }
+
     pub(super) fn with_port(&self, port: u16) -> String {
         match self {
             Node::Address(address) => SocketAddr::new(*address, port).to_string(),
