@@ -79,9 +79,7 @@ async fn a_crash_that_leaves_the_offset_in_a_deleted_file_abandons_nothing() {
 async fn upgrade_with_a_forgotten_group(old: Implementation) {
     let Some(mut rig) = Rig::without_starting_brokers(Cluster::builder()).await else { return };
     rig.cluster.broker(0).set_implementation(old);
-    if old == Implementation::FerroMq {
-        rig.cluster.broker(0).set_key("cleanFileForciblyEnable", true);
-    }
+    rig.cluster.broker(0).set_key("cleanFileForciblyEnable", true);
     rig.cluster.start_brokers().await;
     begin_to_consume(&rig.cluster).await;
     rig.fill_to(80).await;

@@ -121,8 +121,8 @@ fn released_artifacts() -> PathBuf {
     let source = programs.with_file_name("packages");
     let artifacts = source.join("target/artifacts");
     if !artifacts.join("SHA256SUMS").exists() {
-        // Release 0.7.0 cannot list a crate without a licence file. Its image takes the first libgcc_s, which must be Debian's.
-        let script = r#"mkdir -p "$1"; git archive "$0" | tar -xC "$1"; cp xtask/src/dist/notices.rs "$1/xtask/src/dist"; cd "$1"
+        // The image takes the first libgcc_s, which must be Debian's.
+        let script = r#"mkdir -p "$1"; git archive "$0" | tar -xC "$1"; cd "$1"
             export LD_LIBRARY_PATH="/lib/$(uname -m)-linux-gnu"
             cargo xtask dist --only image,chart --binary "$2/ferromq""#;
         let mut build = Command::new("sh");
