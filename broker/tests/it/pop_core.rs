@@ -6,9 +6,10 @@ use broker::authorization::Principal;
 use broker::pop::{AckError, AutoRenew, InitialPosition, PopMode, PopRequest, Received, Redelivery};
 use config::FlushDiskType;
 use remoting::{Command, RequestCode};
+use store::record::RecordView;
 use test_support::until;
 
-use crate::common::{LIMIT, records};
+use crate::common::LIMIT;
 use crate::pop::send;
 use crate::pop_state::{fill, start};
 
@@ -29,7 +30,11 @@ fn request(max_messages: usize, invisible_time: Duration) -> PopRequest<'static>
 }
 
 fn bodies(received: &Received) -> Vec<String> {
-    received.messages().flat_map(|message| records(message.record)).map(|stored| stored.body).collect()
+    received
+        .messages()
+        .map(|message| RecordView::parse(message.record).unwrap())
+        .map(|record| String::from_utf8_lossy(record.body()).into())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,7 +85,11 @@ async fn messages_that_were_not_sent_come_again_without_counting() {
         let _ = tokio::time::timeout(Duration::ZERO, receive()).await;
         let received = receive().await.unwrap().into_sent();
         let message = received.messages().next().unwrap();
-        assert_eq!((records(message.record)[0].reconsume_times, message.redeliveries), (0, 0), "{topic}");
+        assert_eq!(
+            (RecordView::parse(message.record).unwrap().reconsume_times(), message.redeliveries),
+            (0, 0),
+            "{topic}"
+        );
     }
     broker.stop().await;
 }

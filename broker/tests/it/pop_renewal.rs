@@ -90,7 +90,8 @@ async fn a_long_journal_keeps_an_old_ordered_batch() {
     let store = &broker.running().parts().store;
     let journal = store.queue(REVIVE_TOPIC, 999).unwrap();
     let last = store.record(journal.entry(journal.max_offset() - 1).unwrap().unit.phys as u64).unwrap();
-    let last: serde_json::Value = serde_json::from_str(&crate::common::records(&last)[0].body).unwrap();
+    let last: serde_json::Value =
+        serde_json::from_slice(store::record::RecordView::parse(&last).unwrap().body()).unwrap();
     assert!(last["from"].as_i64().unwrap() > 500, "{last}");
     let (peer, other) = (broker.connect().await, pop("Slow", "T", 0).field("order", true));
     assert_eq!(peer.call(other.clone()).await.code, 210);

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::cluster::Settings;
@@ -91,7 +91,17 @@ pub(crate) struct Message {
     pub position: i64,
     pub stored: i64,
     pub flag: i32,
+    #[serde(deserialize_with = "delivered_properties")]
     pub properties: ByName<String>,
+}
+
+/// Releases up to 0.8.0 delivered the CRC property that a record gets for a zero byte.
+fn delivered_properties<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ByName<String>, D::Error> {
+    let mut properties = ByName::<String>::deserialize(deserializer)?;
+    if properties.values().any(|value| value.contains('\0')) {
+        properties.remove("__CRC32#");
+    }
+    Ok(properties)
 }
 
 #[derive(Deserialize)]

@@ -18,7 +18,9 @@ use crate::clock::now_millis;
 use crate::error::AppendError;
 use crate::failpoint::{self, Point};
 use crate::record::batch::Inner;
-use crate::record::{BLANK_MIN, ChecksumPlace, NewRecord, Version, crc32, hidden_checksum, sys_flag, write_blank};
+use crate::record::{
+    BLANK_MIN, ChecksumPlace, NewRecord, Version, crc32, hidden_checksum, last_crc_property, sys_flag, write_blank,
+};
 use crate::segment::{Segment, SegmentWriter, Stage};
 use crate::types::{Appended, NewMessage};
 use crate::unit::RETIRED;
@@ -506,7 +508,10 @@ pub(super) fn measure(record: &mut NewRecord<'_>, limits: &AppendLimits) -> Resu
         record.hidden_checksum = Some(ChecksumPlace::Trailer);
         return checked_len(record, limits);
     }
-    record.hidden_checksum = limits.hidden_checksum.then(|| ChecksumPlace::of(record));
+    // Without a checksum, recovery could take a client's CRC property for the record's own.
+    let needs_checksum =
+        limits.hidden_checksum || !record.crc_property && last_crc_property(record.properties).is_some();
+    record.hidden_checksum = needs_checksum.then(|| ChecksumPlace::of(record));
     checked_len(record, limits).or_else(|_| {
         record.hidden_checksum = None;
         checked_len(record, limits)

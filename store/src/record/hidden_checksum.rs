@@ -144,6 +144,6 @@ mod tests {
     #[test]
     fn the_value_is_fixed() {
         let bytes = protected(plain());
-        assert_eq!(RecordView::parse(&bytes).unwrap().stored_prepared_offset(), 0x2343_0000_0000_0000);
+        assert_eq!(RecordView::parse(&bytes).unwrap().stored_prepared_offset(), 0x2343_e5fe_c0f5_f449);
     }
 }

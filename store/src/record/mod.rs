@@ -24,7 +24,7 @@ pub use layout::{
 };
 pub use message_id::MessageId;
 pub use properties::Properties;
-pub(crate) use verify::{Checksums, FileBytes, first_malformed, has_place, has_position};
+pub(crate) use verify::{Checksums, FileBytes, first_malformed, has_place, has_position, last_crc_property};
 pub use view::{Entry, RecordError, RecordView};
 pub(crate) use virtual_offset::VirtualOffset;
 pub use virtual_offset::is_virtual_offset;

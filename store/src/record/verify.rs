@@ -53,16 +53,22 @@ impl Checksums {
     }
 }
 
-/// Splits a record before its CRC property. One byte of the property's name may be corrupt.
+/// Returns the CRC property at the end of a property string. One byte of the property's name may be corrupt.
+pub(crate) fn last_crc_property(properties: &[u8]) -> Option<&[u8; CRC_PROPERTY_LEN]> {
+    let property = properties.last_chunk::<CRC_PROPERTY_LEN>()?;
+    let pattern = crc_property(0);
+    let wrong = (0..CRC_PROPERTY_LEN).filter(|at| !CRC_DIGITS.contains(at) && property[*at] != pattern[*at]).count();
+    (wrong <= 1).then_some(property)
+}
+
+/// Splits a record before its CRC property.
 fn split_crc_property<'a>(record: &RecordView<'a>) -> Option<(&'a [u8], &'a [u8; CRC_PROPERTY_LEN])> {
     // Such a record has no CRC property of its own, so a client has sent this one.
     if hidden_checksum::is_checksum(record.stored_prepared_offset()) {
         return None;
     }
-    let property = record.property_bytes().last_chunk::<CRC_PROPERTY_LEN>()?;
-    let pattern = crc_property(0);
-    let wrong = (0..CRC_PROPERTY_LEN).filter(|at| !CRC_DIGITS.contains(at) && property[*at] != pattern[*at]).count();
-    (wrong <= 1).then(|| (&record.bytes()[..record.size() - CRC_PROPERTY_LEN], property))
+    let property = last_crc_property(record.property_bytes())?;
+    Some((&record.bytes()[..record.size() - CRC_PROPERTY_LEN], property))
 }
 
 /// Whether bytes have the size, queue id and queue offset of a record. It reads only their first cache line.

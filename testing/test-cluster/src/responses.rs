@@ -82,7 +82,7 @@ pub fn records(mut body: &[u8]) -> Vec<Stored> {
             store_host: view.store_host(),
             born_host: view.born_host(),
             reconsume_times: view.reconsume_times(),
-            body: text(view.body()),
+            body: String::from_utf8_lossy(view.body()).into_owned(),
             properties: view.properties().map(|(name, value)| (text(name), text(value))).collect(),
         });
         body = &body[view.size()..];
