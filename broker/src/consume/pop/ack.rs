@@ -119,7 +119,8 @@ impl Popper {
         self.store.check_restored(&handle.topic, handle.queue_id).map_err(Refusal::from)?;
         let topic = self.tables.topics.get(&handle.topic).filter(|topic| handle.queue_id < topic.read_queue_nums);
         let queue = topic.and_then(|_| self.store.queue(&handle.topic, handle.queue_id));
-        let is_stored = queue.is_some_and(|queue| (queue.min_offset()..queue.max_offset()).contains(&handle.offset));
+        let offsets = queue.map(|queue| handle.checkpoint.lowest_offset(queue.min_offset())..queue.max_offset());
+        let is_stored = offsets.is_some_and(|offsets| offsets.contains(&handle.offset));
         if is_stored { Ok(()) } else { Err(AckError::Expired) }
     }
 

@@ -107,6 +107,12 @@ impl<'a> Handle<'a> {
         self.revive_queue == ORDERED
     }
 
+    /// Returns the lowest offset for which an ack or a change has an effect, in a queue that begins at `min_offset`. An
+    /// ordered message blocks its queue even after it has expired.
+    pub(crate) fn lowest_offset(&self, min_offset: i64) -> i64 {
+        if self.is_ordered() { 0 } else { min_offset }
+    }
+
     /// The whole handle of a message.
     pub(crate) fn of_message(&self, queue_id: i32, offset: i64) -> impl fmt::Display + use<'a> {
         let batch = *self;

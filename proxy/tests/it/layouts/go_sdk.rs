@@ -73,10 +73,14 @@ async fn a_consumer_whose_calls_reach_two_brokers_is_listed_once() {
     let cluster = two_masters().start().await;
     cluster.create_topic(topic("T", "NORMAL"), [0]).await;
     let members = request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &[("consumerGroup", "G")]);
+    crate::requests::start_at_zero(&cluster.client(0), "G", "T").await;
     let mut sessions = Vec::new();
     for broker in [1, 0] {
         let client = connect_as(GO, cluster.addr(broker)).await;
-        sessions.push((register_push_consumer(&client, "G", "T").await, client));
+        let stream = register_push_consumer(&client, "G", "T").await;
+        cluster.client(0).send("T", 0, "", "message").await;
+        cluster.wait("the message", async || receive(&client, &receive_request("bk1", "G", "T")).await.1.pop()).await;
+        sessions.push((stream, client));
         let listed = async || Some(cluster.client(0).call(members.clone()).await).filter(|it| it.code == 0);
         let listed = test_cluster::responses::json(&cluster.wait("the member", listed).await);
         assert_eq!(listed["connectionSet"].as_array().map(Vec::len), Some(1), "{listed}");

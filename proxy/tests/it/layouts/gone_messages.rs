@@ -58,7 +58,7 @@ async fn each_call_for_a_message_that_is_gone_succeeds(layout: Layout) {
     let site = Site::start(layout, two_masters(), json!({})).await;
     let client = site.connect(1, "c1").await;
     for removal in [Removal::Purge, Removal::Deletion, Removal::Recreation, Removal::Expiry] {
-        for (is_ordered, is_push) in [(false, false), (false, true), (true, true)] {
+        for (is_ordered, is_push) in [(false, false), (false, true), (true, false), (true, true)] {
             let name = &format!("{removal:?}-{is_ordered}-{is_push}");
             site.create_topic(topic(name, "NORMAL"), [1]).await;
             for broker in site.all() {

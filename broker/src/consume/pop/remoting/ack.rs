@@ -59,11 +59,12 @@ impl Popper {
     ) -> Result<(Place<'r>, Handle<'r>), Refusal> {
         let (topic, queue_id, offset) = (request.topic.as_ref(), request.queue_id, request.offset);
         let (min, max) = self.offset_range(topic, queue_id, conn)?;
-        if !(min..=max).contains(&offset) {
+        let handle = Handle::parse(&request.extra_info);
+        if !(handle.as_ref().map_or(min, |it| it.lowest_offset(min))..=max).contains(&offset) {
             let remark = format!("offset is illegal, key:{topic}@{queue_id}, commit:{offset}, store:{min}~{max}");
             return Err(Refusal::new(ResponseCode::NO_MESSAGE, remark));
         }
-        Ok((Place { topic, group: &request.consumer_group, queue_id }, Handle::parse(&request.extra_info)?))
+        Ok((Place { topic, group: &request.consumer_group, queue_id }, handle?))
     }
 
     /// Acknowledges several messages of one pop. Unknown queues and offsets are ignored, as in Java.
@@ -83,12 +84,6 @@ impl Popper {
         let topic = kind.name(&ack.topic, &ack.group);
         self.store.check_restored(&topic, ack.queue_id)?;
         let Some(queue) = self.store.queue(&topic, ack.queue_id) else { return Ok(None) };
-        let range = queue.min_offset()..=queue.max_offset();
-        let bits = ack.offsets().ok_or_else(|| illegal("the bit set of the acknowledged messages cannot be read"))?;
-        let offsets: Vec<i64> = bits.filter(|offset| range.contains(offset)).take(CheckPoint::MOST).collect();
-        if offsets.is_empty() {
-            return Ok(None);
-        }
         let handle = Handle {
             start: ack.start,
             pop_time: ack.pop_time,
@@ -97,6 +92,12 @@ impl Popper {
             kind,
             broker: broker.filter(|name| !name.trim().is_empty()).unwrap_or(&self.tables.identity.name),
         };
+        let range = handle.lowest_offset(queue.min_offset())..=queue.max_offset();
+        let bits = ack.offsets().ok_or_else(|| illegal("the bit set of the acknowledged messages cannot be read"))?;
+        let offsets: Vec<i64> = bits.filter(|offset| range.contains(offset)).take(CheckPoint::MOST).collect();
+        if offsets.is_empty() {
+            return Ok(None);
+        }
         let place = Place { topic: &topic, group: &ack.group, queue_id: ack.queue_id };
         self.ack_offsets(place, &handle, &offsets).map_err(|error| self.rejection(error, place, conn))
     }
@@ -125,7 +126,9 @@ impl Popper {
             invisible_time,
             revive_qid: revive_queue,
         };
-        let is_stored = self.offset_range(topic, queue_id, conn).map(|(min, max)| (min..max).contains(&offset));
+        let lowest_offset = |min| handle.as_ref().map_or(min, |it| it.checkpoint.lowest_offset(min));
+        let is_stored =
+            self.offset_range(topic, queue_id, conn).map(|(min, max)| (lowest_offset(min)..max).contains(&offset));
         if is_stored != Ok(true) {
             let renewed = handle.ok().and_then(|handle| self.renew_if_gone(&handle, invisible_time));
             let refusal = || is_stored.err().unwrap_or_else(|| Refusal::new(ResponseCode::NO_MESSAGE, NOT_SET));
