@@ -1,6 +1,6 @@
 //! Carries a plan out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use remoting::body::request_mode::MessageRequestMode;
 use remoting::body::subscription_group::SubscriptionGroupConfig;
@@ -29,7 +29,9 @@ impl Admin {
             .chain(plan.removals.iter().map(|it| &it.broker))
             .cloned()
             .collect();
+        let failures = &self.remove_from_queue_lists(plan).await;
         let execute = |broker: Broker| async move {
+            failures.get(&broker).cloned().map_or(Ok(()), Err)?;
             let changes = self.current_changes(&broker, plan).await?;
             self.execute_on(&broker, &changes, plan).await.map(|()| changes)
         };
@@ -187,11 +189,23 @@ impl Admin {
         }
     }
 
+    /// Removes the entries of the topics that lose `order`, and returns the failures. It must precede the changes, because a
+    /// broker sets `order` again if the name servers have a list when it registers.
+    async fn remove_from_queue_lists(&self, plan: &Plan) -> BTreeMap<Broker, Error> {
+        let mut failures = BTreeMap::new();
+        for change in plan.changes.iter().filter(|it| it.record.kind == Kind::Topic && listed_queues(&it.new).is_none())
+        {
+            if let Err(error) = self.update_queue_list(change).await {
+                failures.insert(change.broker.clone(), change.failure(error));
+            }
+        }
+        failures
+    }
+
     /// Keeps the broker's entry in the name servers' list of queues of a topic with `order`.
     async fn update_queue_list(&self, change: &Change) -> Result<(), Error> {
-        let queues = |it: &Settings| (it.get("order") == Some(&Value::Bool(true))).then(|| it.number(WRITE_QUEUES));
-        let (topic, wanted) = (&change.record.name, queues(&change.new));
-        if change.old.as_ref().and_then(queues) == wanted {
+        let (topic, wanted) = (&change.record.name, listed_queues(&change.new));
+        if change.old.as_ref().and_then(listed_queues) == wanted {
             return Ok(());
         }
         let brokers = self.brokers(&Target::All, Replicas::All).await?;
@@ -231,6 +245,11 @@ impl Change {
     fn failure(&self, error: Error) -> Error {
         if self.origin.is_some() { Error::Failed(self.describe(error)) } else { error }
     }
+}
+
+/// Returns the number of queues that the name servers list for a topic with these settings.
+fn listed_queues(settings: &Settings) -> Option<i64> {
+    (settings.get("order") == Some(&Value::Bool(true))).then(|| settings.number(WRITE_QUEUES))
 }
 
 fn decode<T: DeserializeOwned>(settings: &Settings) -> Result<T, Error> {

@@ -70,6 +70,18 @@ async fn a_topic_changes_only_where_it_is_and_keeps_its_list_of_queues() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_loses_its_order_on_every_broker() {
+    let (cluster, mqadmin) = start(Cluster::builder(), 1).await;
+    mqadmin.ok("updateTopic -c C1 -t one -o true").await;
+    assert_has(&mqadmin.ok("updateTopic -c C1 -t one -o false").await.stderr, &["stays ordered"]);
+    mqadmin.ok("updateTopic -c C1 -t one -o true").await;
+    mqadmin.ok("alterTopic -c C1 -t one -o false").await;
+    for broker in 0..2 {
+        assert_eq!(topic_config(&cluster, broker, "one").await["order"], false);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_a_group_keeps_its_other_settings_or_names_them() {
     let (cluster, mqadmin) = start(Cluster::builder(), 1).await;
     let settings = r#","consumeMessageOrderly":true,"retryMaxTimes":3,"consumeTimeoutMinute":7,"consumeBroadcastEnable":false,
@@ -90,19 +102,12 @@ async fn a_change_of_a_group_keeps_its_other_settings_or_names_them() {
         [Value::Null, Value::Null]
     );
 
-    let replaced = mqadmin.ok("updateSubGroup -c C1 -g fifo -r 9").await;
-    assert_has(&replaced.stderr, &["consumeMessageOrderly: true -> false", "consumeTimeoutMinute", "groupRetryPolicy"]);
-    assert!(!replaced.stderr.contains("retryMaxTimes"), "{replaced:?}");
-    std::fs::write(
-        mqadmin.file("groups.json"),
-        r#"[{"groupName": "fifo", "consumeEnable": false}, {"groupName": "new"}]"#,
-    )
-    .unwrap();
-    let replaced = mqadmin.ok("updateSubGroupList -c C1 -f groups.json").await;
-    assert!(
-        replaced.stderr.contains("retryMaxTimes: 9 -> 16") && !replaced.stderr.contains("consumeEnable"),
-        "{replaced:?}"
-    );
+    assert_eq!(mqadmin.ok("updateSubGroup -c C1 -g fifo -r 9").await.stderr, "");
+    std::fs::write(mqadmin.file("groups.json"), r#"[{"groupName": "fifo", "consumeEnable": false}]"#).unwrap();
+    assert_eq!(mqadmin.ok("updateSubGroupList -c C1 -f groups.json").await.stderr, "");
+    expected["retryMaxTimes"] = 9.into();
+    expected["consumeEnable"] = false.into();
+    assert_eq!(group_config(&cluster, 0, "fifo").await, expected);
     mqadmin.ok("setConsumeMode -c C1 -t orders -g billing -m POP -q 2").await;
     assert_has(
         &mqadmin.ok("setConsumeMode -c C1 -t orders -g billing -m POP").await.stderr,

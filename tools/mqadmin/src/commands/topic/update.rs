@@ -111,6 +111,13 @@ async fn update(context: &Context) -> Result<(), Failure> {
     };
     let outcomes = admin.each(brokers, update).await;
     let config = outcomes.successes().min_by_key(|(broker, _)| &broker.name).map_or(config, |(_, config)| config);
+    if context.boolean("o")? == Some(false)
+        && matches!(admin.kv_config(ORDER_NAMESPACE, &config.topic_name).await, Ok(Some(_)))
+    {
+        context.warn(
+            "the topic stays ordered while the name servers list its queues; alterTopic -o false removes that list",
+        );
+    }
     let changes_order = config.order && ["o", "r", "w"].into_iter().any(|key| context.has(key));
     let order = match (changes_order && outcomes.is_complete(), context.get("b")) {
         (false, _) => None,
