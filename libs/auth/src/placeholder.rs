@@ -8,8 +8,8 @@ const NAME_PARTS: [&str; 6] = ["_", "PASS", "PW", "SECRET", "TOKEN", "KEY"];
 /// Other tools name the place of a secret with one of these words: `env:NAME`, `{file: PATH}`, `!secret NAME`.
 const SOURCES: [&str; 6] = ["env", "file", "secret", "secretkeyref", "vault", "ssm"];
 /// These begin the paths of mounted secrets, and the names and ciphertexts of secret stores.
-const PREFIXES: [&str; 7] =
-    ["/run/secrets/", "/var/run/secrets/", "arn:aws:", "enc[", "enc(", "{cipher}", "$ansible_vault;"];
+const PREFIXES: [&str; 8] =
+    ["<path:", "/run/secrets/", "/var/run/secrets/", "arn:aws:", "enc[", "enc(", "{cipher}", "$ansible_vault;"];
 
 /// A password is rejected. The text does not quote it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -45,10 +45,12 @@ fn is_variable(text: &str) -> bool {
     let has_braced_name = text.split("${").skip(1).any(|rest| {
         rest.split_once('}').is_some_and(|(inner, _)| inner.split([':', '-', '.']).next().is_some_and(is_name))
     });
-    let is_template = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<%", "%>")]
+    let is_template = [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<%", "%>"), ("#{", "}"), ("`", "`")]
         .into_iter()
         .any(|(start, end)| enclosed(start, end).is_some());
-    let bare_name = text.strip_prefix("$env:").or_else(|| text.strip_prefix('$')).or_else(|| enclosed("%", "%"));
+    let bare_name = [("$env:", ""), ("$", ""), ("env.", ""), ("%", "%"), ("<", ">"), ("__", "__")]
+        .into_iter()
+        .find_map(|(start, end)| enclosed(start, end));
     has_braced_name || is_template || bare_name.is_some_and(is_usual_name)
 }
 
@@ -96,6 +98,12 @@ mod tests {
             "ENC[AES256_GCM,data:p673w==,iv:YY=,type:str]",
             "ENC(G6N718UuyPE5bHyWKyuLQSm02auQPUtm)",
             "******",
+            "<path:secret/data/mq#pw>",
+            "<password>",
+            "#{MQ_PASSWORD}",
+            "__MQ_PASSWORD__",
+            "env.MQ_PASSWORD",
+            "`cat pw`",
         ] {
             assert_eq!(check(variable), Err(UnresolvedReference), "{variable}");
         }
@@ -104,9 +112,19 @@ mod tests {
         {
             assert_eq!(check(password), Ok(()), "{password}");
         }
-        for password in
-            ["secret", "secret123", "env", "file:", "my:secret", "!secret1", "a*b***", "/x9+Qk==", "encore", "p@://"]
-        {
+        for password in [
+            "secret",
+            "secret123",
+            "env",
+            "file:",
+            "my:secret",
+            "!secret1",
+            "a*b***",
+            "/x9+Qk==",
+            "encore",
+            "p@://",
+            "<x9Q>",
+        ] {
             assert_eq!(check(password), Ok(()), "{password}");
         }
     }
