@@ -15,7 +15,7 @@ impl Node {
     pub(super) fn is_loopback(&self) -> bool {
         match self {
             Node::Address(address) => address.to_canonical().is_loopback(),
-            Node::HostName(name) => name == "localhost" || name.ends_with(".localhost"),
+            Node::HostName(name) => name.split(['.', '-']).any(|part| part == "localhost"),
         }
     }
 
