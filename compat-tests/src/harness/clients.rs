@@ -26,7 +26,8 @@ impl ClientVersion {
         [&[Self::V5_5_1][..], by_level(&[][..], older)].concat()
     }
 
-    fn number(self) -> &'static str {
+    /// Returns the version of the Maven artifact.
+    pub fn number(self) -> &'static str {
         match self {
             Self::V4_9_8 => "4.9.8",
             Self::V5_3_3 => "5.3.3",

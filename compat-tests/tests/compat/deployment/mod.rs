@@ -10,6 +10,7 @@ mod consumer_starts;
 mod differential;
 mod member;
 mod one_cpu;
+mod ordinary;
 mod outage;
 mod plan;
 mod poison;

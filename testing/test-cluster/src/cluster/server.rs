@@ -210,6 +210,11 @@ impl Server {
         self.launcher.ulimit = Some(arguments.to_owned());
     }
 
+    /// Runs the process in a namespace of `ip netns` from the next startup on. [`Server::addr`] does not lead there.
+    pub fn set_network_namespace(&mut self, name: Option<String>) {
+        self.launcher.network_namespace = name;
+    }
+
     /// Sets the options of a Java server's JVM. Without any, the JVM is tuned for a short test.
     pub fn set_jvm_options(&mut self, options: &[impl ToString]) {
         self.launcher.jvm_options = options.iter().map(ToString::to_string).collect();

@@ -68,6 +68,7 @@ public final class Scenario {
         StaticTopicScenarios.register();
         FailoverScenarios.register();
         LagScenarios.register();
+        OrdinaryScenarios.register();
     }
 
     private Scenario() {
