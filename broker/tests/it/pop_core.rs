@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::authorization::Principal;
-use broker::pop::{AckError, AutoRenew, InitialPosition, PopMode, PopRequest, Received, Redelivery};
+use broker::pop::{AutoRenew, InitialPosition, PopMode, PopRequest, Received, Redelivery};
 use config::FlushDiskType;
 use remoting::{Command, RequestCode};
 use store::record::RecordView;
@@ -142,7 +142,7 @@ async fn ordered_messages_count_their_deliveries() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handle_expires_with_its_topic() {
+async fn a_handle_of_a_deleted_topic_changes_no_message_of_the_next_one() {
     let (broker, peer) = start(1, |_| {}).await;
     let popper = &broker.running().parts().popper;
     send(&peer, "T", 0, &["old"]).await;
@@ -151,6 +151,8 @@ async fn a_handle_expires_with_its_topic() {
     peer.create_topic("T", 1).await;
     fill(&peer, "T", 0, 1).await;
     let handle = received.messages().next().unwrap().handle;
-    assert_eq!(popper.change_visibility(handle, LIMIT.into(), Redelivery::Retry).await, Err(AckError::Expired));
+    let pop_time = handle.checkpoint.pop_time;
+    let changed = popper.change_visibility(handle, LIMIT.into(), Redelivery::Retry).await.unwrap();
+    assert_eq!(changed.checkpoint.pop_time, pop_time, "a new checkpoint would deliver the new message twice");
     broker.stop().await;
 }
