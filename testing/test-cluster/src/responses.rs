@@ -7,8 +7,8 @@ use remoting::Command;
 use serde_json::Value;
 use store::record::{RecordView, delivery};
 
-/// Whether this process has started release 0.8.0, whose responses have the hidden checksum.
-static HAS_LAST_RELEASE: AtomicBool = AtomicBool::new(false);
+/// Whether this process has started Java or a release. They deliver the records of our stores with their hidden checksums.
+static HAS_OTHER_IMPLEMENTATION: AtomicBool = AtomicBool::new(false);
 
 /// Parses the body as JSON.
 pub fn json(response: &Command) -> Value {
@@ -42,8 +42,8 @@ impl Stored {
     }
 }
 
-pub(crate) fn expect_last_release() {
-    HAS_LAST_RELEASE.store(true, Ordering::Relaxed);
+pub(crate) fn expect_other_implementation() {
+    HAS_OTHER_IMPLEMENTATION.store(true, Ordering::Relaxed);
 }
 
 /// Reads the first record of a response, as the strictest client does.
@@ -52,7 +52,7 @@ pub(crate) fn expect_last_release() {
 /// The record is malformed, or has a checksum that Java's broker would not send.
 pub fn delivered_record(body: &[u8]) -> Result<RecordView<'_>, String> {
     let record = RecordView::parse(body).map_err(|error| error.to_string())?;
-    if HAS_LAST_RELEASE.load(Ordering::Relaxed) {
+    if HAS_OTHER_IMPLEMENTATION.load(Ordering::Relaxed) {
         return Ok(record);
     }
     let properties = String::from_utf8_lossy(record.property_bytes());

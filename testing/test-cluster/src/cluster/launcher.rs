@@ -66,6 +66,9 @@ impl Launcher {
     /// Starts a program whose home is the directory of `log`.
     pub(super) fn spawn(&self, name: &str, program: Program, arguments: &[OsString], log: &Path) -> LoggedProcess {
         let home = log.parent().unwrap();
+        if self.implementation != Implementation::FerroMq {
+            crate::responses::expect_other_implementation();
+        }
         let template = match (self.implementation, &self.command) {
             (Implementation::Java(version), _) if self.network_namespace.is_none() => {
                 return LoggedProcess::start_java(name, self.java(version, program, home).arguments(arguments), log);
@@ -73,10 +76,7 @@ impl Launcher {
             (Implementation::Java(version), _) => &self.java(version, program, home).into_command(),
             (_, Some(command)) => command,
             (Implementation::FerroMq, None) => &Command::new(binary(program.name())),
-            (Implementation::Release(commit), None) => {
-                crate::responses::expect_last_release();
-                &Command::new(revisions::server(commit, program.name()))
-            }
+            (Implementation::Release(commit), None) => &Command::new(revisions::server(commit, program.name())),
         };
         let mut words: Vec<OsString> = Vec::new();
         if let Some(namespace) = &self.network_namespace {
