@@ -142,8 +142,12 @@ async fn serve(setup: BrokerSetup, proxy: Option<ProxySetup>, output: &Lines) ->
     let registration = running.parts().link.first_registration();
     let announce = async {
         await_acceptance(registration, output).await;
-        lines.iter().for_each(|line| program::announce(output, line));
-        console.iter().for_each(|console| output.print(console.announcement()));
+        for line in &lines {
+            program::announce(output, line);
+        }
+        if let Some(console) = &console {
+            output.print(console.announcement());
+        }
         std::future::pending().await
     };
     let (running, ()) = running

@@ -157,7 +157,9 @@ impl Parts {
         let tls = program::tls::open_with_peers(&setup.tls, setup.netty_client.use_tls, &setup.peers)?;
         let mut network_policy = NetworkPolicy::new(setup.reach, &setup.protection);
         network_policy.trust(&identity.store_host.to_string());
-        setup.named_servers().iter().for_each(|server| network_policy.trust(server));
+        for server in setup.named_servers() {
+            network_policy.trust(&server);
+        }
         let mut identity = Identity { signer, brokers, network_policy, tls: Some(tls), ..identity };
         let is_local = listen.ip().is_loopback() || setup.reach == Reach::OwnMachine;
         let access = if users.checks.are_on() || is_local { Access::Restricted } else { Access::Open };

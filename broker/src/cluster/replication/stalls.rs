@@ -218,7 +218,9 @@ mod tests {
     #[test]
     fn neither_a_suspended_master_nor_a_first_copy_counts() {
         let mut stalls = Stalls::default();
-        (0..60).for_each(|second| stalls.check(0, 100, false, Tolerance::Default, second * 1000));
+        for second in 0..60 {
+            stalls.check(0, 100, false, Tolerance::Default, second * 1000);
+        }
         stalls.check(100, 200, true, Tolerance::Default, 60_000);
         stalls.check(100, 200, true, Tolerance::Default, 120_000);
         assert!(!stalls.is_stalled());

@@ -67,7 +67,9 @@ fn run(kind: ServerKind, level: Level, judge: impl FnOnce(Outcomes)) {
     let rows = Vec::from_iter(ROWS.iter().filter(is_chosen));
     assert!(!rows.is_empty(), "no row's name contains {filter:?}");
     let prepare = || {
-        rows.iter().for_each(|row| drop(maven::scenarios(row.client.version().number())));
+        for row in &rows {
+            maven::scenarios(row.client.version().number());
+        }
         let permits = (kind == ServerKind::Java).then(|| (maven::reference(), java_servers(4)));
         (binary("mqbroker"), permits)
     };

@@ -142,7 +142,8 @@ impl Site {
                 ));
                 site.launch(controller, address).await;
                 let keys = format!("enableControllerMode=true\ncontrollerAddr={address}");
-                [&mut master, &mut second].into_iter().for_each(|broker| broker.set_keys(&keys));
+                master.set_keys(&keys);
+                second.set_keys(&keys);
             }
         }
         site.launch(master, main.port(BROKER_PORT)).await;
